@@ -14,7 +14,10 @@ use crate::kafka::handler::{Disconnect, Effect, Outcome, Pending, Response};
 
 /// Most requests whose reply is still to come.
 const WAITING_MAX: usize = 64;
-/// Most bytes of such requests.
+/// Most long polls among them. Each keeps what it has found of every partition, ten times the bytes of its request, for as long as its
+/// peer likes. Two, so that the requests behind one that waits are started, and a peer that has gone is noticed.
+const LONG_POLLS_MAX: usize = 2;
+/// Most bytes of requests whose reply is still to come.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Most bytes of replies that are ready and wait for an earlier one, but for one more reply.
 const READY_BYTES_MAX: usize = 64 * 1024;
@@ -27,6 +30,8 @@ pub struct Replies {
     effect: Option<(Request, Effect)>,
     /// Bytes of the requests in `waiting`.
     bytes: usize,
+    /// Requests in `waiting` that are long polls.
+    long_polls: usize,
     /// Bytes of the replies in `waiting` that are ready.
     ready_bytes: usize,
     /// Why the connection ends when the replies before it have left.
@@ -41,6 +46,12 @@ struct Request {
     bytes: usize,
     /// For its duration.
     read_at: Duration,
+}
+
+impl Request {
+    fn is_long_poll(&self) -> bool {
+        self.api.is_some_and(Api::is_long_poll)
+    }
 }
 
 struct Waiting {
@@ -67,7 +78,15 @@ pub enum Progress {
 impl Replies {
     /// None yet; counted by `tally`.
     pub fn new(tally: Tally) -> Self {
-        Self { tally, waiting: VecDeque::new(), effect: None, bytes: 0, ready_bytes: 0, end: None }
+        Self {
+            tally,
+            waiting: VecDeque::new(),
+            effect: None,
+            bytes: 0,
+            long_polls: 0,
+            ready_bytes: 0,
+            end: None,
+        }
     }
 
     /// True if another request may be started.
@@ -75,6 +94,7 @@ impl Replies {
         self.effect.is_none()
             && self.end.is_none()
             && self.waiting.len() < WAITING_MAX
+            && self.long_polls < LONG_POLLS_MAX
             && self.bytes < WAITING_BYTES_MAX
             && self.ready_bytes < READY_BYTES_MAX
     }
@@ -86,9 +106,7 @@ impl Replies {
 
     /// True if the next reply to leave is one that waits for data to come.
     pub fn is_long_poll(&self) -> bool {
-        self.waiting
-            .front()
-            .is_some_and(|waiting| waiting.request.api.is_some_and(Api::is_long_poll))
+        self.waiting.front().is_some_and(|waiting| waiting.request.is_long_poll())
     }
 
     /// Ends the connection behind the replies so far.
@@ -129,6 +147,7 @@ impl Replies {
             let request = first.request;
             self.waiting.pop_front();
             self.bytes -= request.bytes;
+            self.long_polls -= usize::from(request.is_long_poll());
             progress = Progress::Some;
             if let Err(disconnect) =
                 response.and_then(|response| send(&self.tally, request, response, outbox))
@@ -160,6 +179,7 @@ impl Replies {
 
     fn wait(&mut self, request: Request, reply: Reply) {
         self.bytes += request.bytes;
+        self.long_polls += usize::from(request.is_long_poll());
         self.waiting.push_back(Waiting { request, reply });
     }
 }
