@@ -30,6 +30,16 @@ pub const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Of so many parts of the memory that the system allows, the budget may have [`BUDGET_PARTS`].
 const LIMIT_PARTS: u64 = 8;
 const BUDGET_PARTS: u64 = 3;
+/// Of sockets where that lowers the budget: Kafka's default.
+const SOCKET_BUFFER_BYTES: i32 = 100 << 10;
+
+/// The blocking pool has a thread for so many bytes of the budget: about twice what one holds beside it at most, in its stack and
+/// for decompressing.
+const BUDGET_BYTES_PER_THREAD: usize = 4 << 20;
+/// Whatever the budget: enough to keep a disk busy, and to leave some while administrators have their turns.
+const BLOCKING_THREADS_MIN: usize = 8;
+/// Whatever the budget: the runtime's own limit.
+const BLOCKING_THREADS_MAX: usize = 512;
 
 /// What a broker starts from.
 #[derive(Debug)]
@@ -201,6 +211,7 @@ async fn bind_gateway(settings: &BrokerSettings) -> Result<Option<BoundGateway>,
 /// Settings whose budget leaves room for everything else where the system kills whoever takes more than `limit_bytes`: code,
 /// stacks, and what freed memory leaves in gaps.
 pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -> BrokerSettings {
+    let settings = BrokerSettings { memory_limit_bytes: limit_bytes, ..settings };
     let most = limit_bytes.map_or(usize::MAX, |limit| {
         usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX)
     });
@@ -213,7 +224,22 @@ pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -
         limit = limit_bytes,
         "highwater.memory.bytes is lowered to what the limit of the control group leaves room for"
     );
-    BrokerSettings { memory_bytes: most, ..settings }
+    // What waits in sockets counts against the limit too, and the system would let each grow to several MiB.
+    let socket_buffer = |bytes| if bytes > 0 { bytes } else { SOCKET_BUFFER_BYTES };
+    BrokerSettings {
+        memory_bytes: most,
+        socket_receive_buffer_bytes: socket_buffer(settings.socket_receive_buffer_bytes),
+        socket_send_buffer_bytes: socket_buffer(settings.socket_send_buffer_bytes),
+        ..settings
+    }
+}
+
+/// Most threads of the blocking pool; further work waits in its queue, a few pieces for each connection. Those that recover logs come
+/// on top, since they keep theirs for long.
+pub fn blocking_threads_max(settings: &BrokerSettings) -> usize {
+    let serving = settings.memory_bytes / BUDGET_BYTES_PER_THREAD;
+    let recovering = settings.num_recovery_threads_per_data_dir * settings.log_dirs.len();
+    serving.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX) + recovering
 }
 
 /// What was changed while an earlier life of the broker ran, and can be changed only at a start.

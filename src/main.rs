@@ -77,8 +77,8 @@ fn run_broker(env: &Env, arguments: &BrokerArguments) -> Result<ExitCode, Failur
     let settings = app::within_memory_limit(loaded.settings, env::memory_limit());
     // Before there are threads: each would get an arena.
     env::bound_allocator(settings.memory_bytes);
-    let runtime =
-        runtime().map_err(|e| Failure::new(1, format!("the runtime cannot start: {e}")))?;
+    let runtime = runtime(&settings)
+        .map_err(|e| Failure::new(1, format!("the runtime cannot start: {e}")))?;
     let ended = runtime.block_on(serve(env, settings));
     // Whatever still runs now has outlived the time that a stop may take.
     runtime.shutdown_background();
@@ -95,11 +95,12 @@ fn start_logging(settings: &BrokerSettings) -> Result<Logging, Failure> {
     observe::start_logging(&filter).map_err(|e| Failure::new(USAGE, format!("{origin}: {e}")))
 }
 
-fn runtime() -> io::Result<Runtime> {
+fn runtime(settings: &BrokerSettings) -> io::Result<Runtime> {
     runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("highwater")
         .thread_stack_size(STACK_BYTES)
+        .max_blocking_threads(app::blocking_threads_max(settings))
         .thread_keep_alive(BLOCKING_IDLE)
         .build()
 }

@@ -2,16 +2,24 @@
 //!
 //! They may have [`BUDGET_SHARE`] of the budget, so that peers that ask for everything and read nothing cost others their long
 //! answers and not their requests.
+//!
+//! Pages of a file that are lent to a socket (`sendfile`) are memory of another kind: the system can't take them back before the peer
+//! has read them, and counts them against the limit of the process. Where there is one, only some connections may be lent any.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::env::{ByteBudget, BytePermit};
 
 /// The part of the budget that long answers may have, one byte in so many.
 const BUDGET_SHARE: usize = 4;
+
+/// One connection may be lent pages for so many bytes of the limit: four times what its socket holds on to at worst, since the page cache
+/// keeps pages in runs of up to 2 MiB that go as a whole, and what is lent may lie in two.
+const LIMIT_BYTES_PER_BORROWER: u64 = 16 << 20;
 
 /// How long a request waits for memory before it is refused: others may keep theirs for as long as their peers do not read.
 const WAIT: Duration = Duration::from_secs(30);
@@ -21,6 +29,7 @@ const WAIT: Duration = Duration::from_secs(30);
 pub struct AnswerMemory {
     budget: Arc<ByteBudget>,
     share: Arc<ByteBudget>,
+    borrowers: Arc<Semaphore>,
     wait: Duration,
 }
 
@@ -32,10 +41,18 @@ pub struct AnswerPermit {
 }
 
 impl AnswerMemory {
-    /// Nothing taken yet.
-    pub fn new(budget: Arc<ByteBudget>) -> Arc<Self> {
+    /// Nothing taken yet, in a process that may have `limit_bytes` in all, or any.
+    pub fn new(budget: Arc<ByteBudget>, limit_bytes: Option<u64>) -> Arc<Self> {
         let share = ByteBudget::new(budget.limit_bytes() / BUDGET_SHARE);
-        Arc::new(Self { budget, share, wait: WAIT })
+        let borrowers =
+            limit_bytes.and_then(|limit| usize::try_from(limit / LIMIT_BYTES_PER_BORROWER).ok());
+        let borrowers = Arc::new(Semaphore::new(borrowers.unwrap_or(Semaphore::MAX_PERMITS)));
+        Arc::new(Self { budget, share, borrowers, wait: WAIT })
+    }
+
+    /// Lets one more connection be lent pages of files while it holds this; `None` if it must be sent copies.
+    pub fn try_borrow_pages(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.borrowers).try_acquire_owned().ok()
     }
 
     /// Bytes taken now.
@@ -83,9 +100,9 @@ mod tests {
     #[tokio::test]
     async fn answers_wait_for_their_part_of_the_budget_and_are_refused_in_the_end() {
         let budget = ByteBudget::new(400);
-        let share = ByteBudget::new(100);
+        let (share, borrowers) = (ByteBudget::new(100), Arc::new(Semaphore::new(0)));
         let wait = Duration::from_millis(1);
-        let answers = AnswerMemory { budget: Arc::clone(&budget), share, wait };
+        let answers = AnswerMemory { budget: Arc::clone(&budget), share, borrowers, wait };
         let mut first = answers.take(60).await.expect("room");
         assert_eq!((answers.used_bytes(), budget.used_bytes()), (60, 60));
         assert!(answers.take(60).await.is_none(), "nobody gave anything back");
@@ -97,7 +114,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_that_never_fits_is_built_alone() {
-        let answers = AnswerMemory::new(ByteBudget::new(400));
+        let answers = AnswerMemory::new(ByteBudget::new(400), None);
         let huge = answers.take(1_000).await.expect("all there is");
         assert!(answers.try_take(1).is_none());
         drop(huge);

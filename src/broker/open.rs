@@ -107,7 +107,10 @@ impl Broker {
                 errands: transactions::Errands::default(),
                 producer_ids,
                 stalls: super::stalls::Stalls::default(),
-                answer_memory: AnswerMemory::new(Arc::clone(&args.budget)),
+                answer_memory: AnswerMemory::new(
+                    Arc::clone(&args.budget),
+                    args.settings.memory_limit_bytes,
+                ),
                 coordinator_memory,
                 cleaner,
                 moves,

@@ -98,6 +98,8 @@ pub struct BrokerSettings {
     pub cleaner: CleanerSettings,
     /// The one budget of bytes, `highwater.memory.bytes`.
     pub memory_bytes: usize,
+    /// Above so many bytes, page cache included, the system kills the process; found at the start, not configured.
+    pub memory_limit_bytes: Option<u64>,
     /// How batches from clients are checked (`highwater.validation`).
     pub validation: Validation,
     /// Filter for log lines (`highwater.log.level`).
@@ -176,6 +178,7 @@ impl BrokerSettings {
             num_recovery_threads_per_data_dir: layers.size("num.recovery.threads.per.data.dir"),
             cleaner: CleanerSettings::resolve(layers),
             memory_bytes: layers.size("highwater.memory.bytes"),
+            memory_limit_bytes: None,
             validation: validation(layers),
             log_level: layers.text("highwater.log.level").unwrap_or_default(),
             http_listen: http_listen(layers)?,

@@ -137,7 +137,7 @@ impl Connection {
                 Arc::clone(&broker.metrics),
                 Arc::clone(&broker.env.clock),
             )),
-            outbox: Outbox::default(),
+            outbox: Outbox::new(Arc::clone(&broker.answer_memory)),
             idle: Idle::new(max_idle),
             control,
             budget: Arc::clone(&broker.budget),

@@ -1,21 +1,23 @@
 //! What is on its way to one socket.
 //!
 //! Small pieces (headers, encoded fields, single records) are copied into one reused buffer, so that the replies of several
-//! requests leave in one system call; larger ones are handed to the kernel where they lie. Records in files go through a
-//! buffer of the thread and stay in the file until the socket has taken them, so a slow reader holds no memory.
+//! requests leave in one system call; larger ones are handed to the kernel where they lie. Records in files
+//! stay in the file until the socket has taken them, so a slow reader holds no memory.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use smallvec::SmallVec;
 use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::resident::{self, FileRun};
-use crate::broker::AnswerPermit;
+use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::kafka::handler::{Response, ResponsePart};
 use crate::log::Part;
 
@@ -33,7 +35,7 @@ const SLICES_MAX: usize = 32;
 const SMALL_BYTES_KEPT: usize = 16 * 1024;
 
 /// Bytes and file runs that a socket has not taken yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Outbox {
     /// In order, before `small`.
     chunks: VecDeque<Chunk>,
@@ -45,6 +47,9 @@ pub struct Outbox {
     uncovered_len: usize,
     /// A run of a file that is being read on the blocking pool, the next to be sent.
     loading: Option<resident::Loading>,
+    memory: Arc<AnswerMemory>,
+    /// Pages may be lent to the socket. Kept to the end: nobody tells when the peer has read the last of them.
+    borrows: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
@@ -64,6 +69,12 @@ enum Cover {
 }
 
 impl Outbox {
+    /// An empty one; what it reads from a disk counts against `memory`.
+    pub fn new(memory: Arc<AnswerMemory>) -> Self {
+        let (chunks, small) = Default::default();
+        Self { chunks, small, len: 0, uncovered_len: 0, loading: None, memory, borrows: None }
+    }
+
     /// Bytes that the socket has not taken yet.
     pub fn len(&self) -> usize {
         self.len
@@ -234,39 +245,30 @@ impl Outbox {
         stream: &mut TcpStream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        if let Some(loading) = &mut self.loading {
-            let bytes = ready!(Pin::new(loading).poll(cx))?;
-            self.loading = None;
-            return self.replace_front(bytes);
-        }
         let Some(Chunk::File(run)) = self.chunks.front_mut() else {
             return Poll::Ready(Ok(0));
         };
-        match ready!(resident::poll_write(run, stream, cx))? {
-            Some(written) => {
-                run.advance(written);
-                if run.len == 0 {
-                    self.chunks.pop_front();
-                }
-                Poll::Ready(Ok(written))
-            }
-            None => {
-                self.loading = Some(run.load());
-                self.poll_file(stream, cx)
-            }
+        if self.borrows.is_none() {
+            self.borrows = self.memory.try_borrow_pages();
         }
-    }
-
-    /// Puts bytes read on the blocking pool before the rest of their run.
-    fn replace_front(&mut self, bytes: Bytes) -> Poll<io::Result<usize>> {
-        if let Some(Chunk::File(run)) = self.chunks.front_mut() {
-            run.advance(bytes.len());
-            if run.len == 0 {
-                self.chunks.pop_front();
+        let poll_write =
+            if self.borrows.is_some() { resident::poll_lend } else { resident::poll_copy };
+        let written = loop {
+            if let Some(loading) = &mut self.loading {
+                let written = ready!(loading.poll_write(stream, cx));
+                self.loading = None;
+                break written?;
             }
+            match ready!(poll_write(run, stream, cx))? {
+                Some(written) => break written,
+                None => self.loading = Some(run.load(&self.memory)),
+            }
+        };
+        run.advance(written);
+        if run.len == 0 {
+            self.chunks.pop_front();
         }
-        self.chunks.push_front(Chunk::Shared(bytes));
-        Poll::Ready(Ok(0))
+        Poll::Ready(Ok(written))
     }
 }
 

@@ -7,13 +7,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use super::outbox::STEP_BYTES;
+use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::env::{self, Cached, File};
+
+/// Bytes that a connection may read from the disk at a time without counting them: readers go on, slowly, whoever has the budget.
+const LOAD_BYTES_FREE: usize = 16 * 1024;
 
 thread_local! {
     /// What is read for the socket to take at once. What it does not take is read again later: a copy out of the page cache
@@ -39,34 +42,49 @@ impl FileRun {
         self.len -= bytes;
     }
 
-    /// Reads the next step on the blocking pool.
-    pub fn load(&self) -> Loading {
-        let (file, position, len) =
-            (Arc::clone(&self.file), self.position, self.len.min(STEP_BYTES));
+    /// Reads the next step on the blocking pool: a whole one if `memory` has room for it, else [`LOAD_BYTES_FREE`].
+    pub fn load(&self, memory: &AnswerMemory) -> Loading {
+        let step = self.len.min(STEP_BYTES);
+        let permit = memory.try_take(step);
+        let len = if permit.is_some() { step } else { step.min(LOAD_BYTES_FREE) };
+        let (file, position) = (Arc::clone(&self.file), self.position);
         Loading(env::spawn_blocking(move || {
-            let mut buffer = vec![0; len];
-            let read = file.read_at(&mut buffer, position)?;
-            buffer.truncate(read);
-            if buffer.is_empty() { Err(cut_short()) } else { Ok(buffer.into()) }
+            let mut bytes = vec![0; len];
+            let read = file.read_at(&mut bytes, position)?;
+            bytes.truncate(read);
+            if bytes.is_empty() { Err(cut_short()) } else { Ok(Loaded { bytes, _permit: permit }) }
         }))
     }
 }
 
 /// A read on the blocking pool.
 #[derive(Debug)]
-pub struct Loading(JoinHandle<io::Result<Bytes>>);
+pub struct Loading(JoinHandle<io::Result<Loaded>>);
 
-impl Future for Loading {
-    type Output = io::Result<Bytes>;
+#[derive(Debug)]
+struct Loaded {
+    bytes: Vec<u8>,
+    _permit: Option<AnswerPermit>,
+}
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let joined = ready!(Pin::new(&mut self.0).poll(cx));
-        Poll::Ready(joined.map_err(io::Error::other).and_then(|read| read))
+impl Loading {
+    /// Offers what was read to the socket, once: the bytes that it took, which may be none. The rest is in the page cache by now, and
+    /// is not kept for a peer that may never take it. Not to be polled again after that.
+    pub fn poll_write(
+        &mut self,
+        stream: &TcpStream,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let loaded = ready!(Pin::new(&mut self.0).poll(cx)).map_err(io::Error::other)??;
+        Poll::Ready(match stream.try_write(&loaded.bytes) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
+            written => written,
+        })
     }
 }
 
 /// Writes the next step of `run` if it is in the page cache: bytes the socket took, `None` if the disk must be asked.
-pub fn poll_write(
+pub fn poll_lend(
     run: &FileRun,
     stream: &mut TcpStream,
     cx: &mut Context<'_>,
@@ -96,12 +114,13 @@ pub fn poll_write(
     }
 }
 
-/// Where the system does not tell what it has cached.
-fn poll_copy(
+/// As [`poll_lend`], with a copy: where pages may not be lent, or the system does not tell what it has cached.
+pub fn poll_copy(
     run: &FileRun,
     stream: &mut TcpStream,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<Option<usize>>> {
+    ready!(stream.poll_write_ready(cx))?;
     SCRATCH.with_borrow_mut(|scratch| {
         scratch.resize(STEP_BYTES, 0);
         let step = &mut scratch[..run.len.min(STEP_BYTES)];
