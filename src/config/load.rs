@@ -164,6 +164,7 @@ const OWN_START: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),
+    ("socket.receive.buffer.bytes", "-1"),
     ("transaction.state.log.min.isr", "1"),
     ("transaction.state.log.replication.factor", "1"),
 ];

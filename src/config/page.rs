@@ -19,7 +19,8 @@ the environment are warned about; a wrong value, and an unknown key on the comma
 Kafka's settings take plain numbers. Those of Highwater also take units: `64KiB`, `256MiB`, `2GiB`; `500ms`, `30s`, `5m`.
 
 Started without a properties file, Highwater listens on 127.0.0.1:9092, keeps its data in `./highwater-data`, uses
-replication factor 1 for internal topics and lets the first member of a group start at once.
+replication factor 1 for internal topics, lets the first member of a group start at once and leaves the size of
+receive buffers to the system.
 
 What each setting does here:
 
