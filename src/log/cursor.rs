@@ -67,11 +67,6 @@ impl<'a> Cursor<'a> {
     /// Zig-zag LEB128 of 32 bits: at most 5 bytes, and no bits that do not fit.
     #[inline(always)]
     pub fn varint(&mut self) -> Result<i32, CursorError> {
-        // Most varints of a record are one byte long.
-        if let [first @ 0..=0x7f, rest @ ..] = self.rest {
-            self.rest = rest;
-            return Ok(i32::from(first >> 1) ^ -i32::from(first & 1));
-        }
         let raw = self.leb128(5)?;
         let raw = u32::try_from(raw).map_err(|_| CursorError::Varint)?;
         Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
@@ -80,30 +75,40 @@ impl<'a> Cursor<'a> {
     /// Zig-zag LEB128 of 64 bits: at most 10 bytes, and no bits that do not fit.
     #[inline(always)]
     pub fn varlong(&mut self) -> Result<i64, CursorError> {
-        if let [first @ 0..=0x7f, rest @ ..] = self.rest {
-            self.rest = rest;
-            return Ok(i64::from(first >> 1) ^ -i64::from(first & 1));
-        }
         let raw = self.leb128(10)?;
         Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
     }
 
-    #[inline]
+    /// Nearly all varints of a record are one or two bytes long.
+    #[inline(always)]
     fn leb128(&mut self, len_max: usize) -> Result<u64, CursorError> {
-        let mut value = 0u64;
-        for (at, &byte) in self.rest.iter().take(len_max).enumerate() {
-            let (low, shift) = (u64::from(byte & 0x7f), 7 * at as u32);
-            if low << shift >> shift != low {
-                return Err(CursorError::Varint);
+        let (value, rest) = match self.rest {
+            [only @ 0..=0x7f, rest @ ..] => (u64::from(*only), rest),
+            [low, high @ 0..=0x7f, rest @ ..] => {
+                (u64::from(low & 0x7f) | u64::from(*high) << 7, rest)
             }
-            value |= low << shift;
-            if byte < 0x80 {
-                self.rest = &self.rest[at + 1..];
-                return Ok(value);
-            }
-        }
-        Err(if self.rest.len() < len_max { CursorError::Short } else { CursorError::Varint })
+            bytes => long_leb128(bytes, len_max)?,
+        };
+        self.rest = rest;
+        Ok(value)
     }
+}
+
+/// The value and what follows it. Not a method: a cursor whose address a call takes can't stay in registers.
+#[cold]
+fn long_leb128(bytes: &[u8], len_max: usize) -> Result<(u64, &[u8]), CursorError> {
+    let mut value = 0u64;
+    for (at, &byte) in bytes.iter().take(len_max).enumerate() {
+        let (low, shift) = (u64::from(byte & 0x7f), 7 * at as u32);
+        if low << shift >> shift != low {
+            return Err(CursorError::Varint);
+        }
+        value |= low << shift;
+        if byte < 0x80 {
+            return Ok((value, &bytes[at + 1..]));
+        }
+    }
+    Err(if bytes.len() < len_max { CursorError::Short } else { CursorError::Varint })
 }
 
 /// Appends zig-zag LEB128.
