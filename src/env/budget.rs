@@ -51,9 +51,12 @@ impl ByteBudget {
 
     /// Takes `bytes` if they are free now.
     pub fn try_take(self: &Arc<Self>, bytes: usize) -> Option<BytePermit> {
+        self.try_count(bytes).then(|| BytePermit { budget: Arc::clone(self), bytes })
+    }
+
+    fn try_count(&self, bytes: usize) -> bool {
         let take = |used: usize| used.checked_add(bytes).filter(|&sum| sum <= self.limit_bytes);
-        self.used_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).ok()?;
-        Some(BytePermit { budget: Arc::clone(self), bytes })
+        self.used_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok()
     }
 
     /// Takes `bytes`, waiting until others give theirs back. `None` if they can never fit. Cancel safe.
@@ -98,6 +101,15 @@ impl BytePermit {
         self.bytes
     }
 
+    /// Holds at least `bytes` from now on, if what is missing is free now; false, and as before, if it is not.
+    fn try_grow(&mut self, bytes: usize) -> bool {
+        let is_covered = bytes <= self.bytes || self.budget.try_count(bytes - self.bytes);
+        if is_covered {
+            self.bytes = self.bytes.max(bytes);
+        }
+        is_covered
+    }
+
     /// Holds `bytes` from now on, also if that is more than the budget has left: for memory that is in use already, or
     /// must be had whatever else there is. Others wait or are refused until as much is given back.
     pub fn resize(&mut self, bytes: usize) {
@@ -116,6 +128,37 @@ impl Drop for BytePermit {
     fn drop(&mut self) {
         self.budget.used_bytes.fetch_sub(self.bytes, Ordering::AcqRel);
         self.budget.released.notify_waiters();
+    }
+}
+
+/// Counts memory whose size shows only while it is filled, since what a peer says of it is not to be trusted. Costs nothing until
+/// something is covered; dropping it gives all back.
+#[derive(Debug, Default)]
+pub struct GrowingPermit<'b> {
+    budget: Option<&'b Arc<ByteBudget>>,
+    permit: Option<BytePermit>,
+}
+
+impl<'b> GrowingPermit<'b> {
+    /// Least memory that is taken from the budget at a time.
+    const STEP_BYTES: usize = 256 << 10;
+
+    /// Of `budget`; everything is covered for `None`.
+    pub fn of(budget: Option<&'b Arc<ByteBudget>>) -> Self {
+        Self { budget, permit: None }
+    }
+
+    /// The whole budget in bytes.
+    pub fn limit_bytes(&self) -> usize {
+        self.budget.map_or(usize::MAX, |budget| budget.limit_bytes)
+    }
+
+    /// Has taken at least `bytes`, or takes what is missing; false if that is not free now.
+    #[must_use]
+    pub fn cover(&mut self, bytes: usize) -> bool {
+        let Some(budget) = self.budget.filter(|_| bytes > 0) else { return true };
+        let nothing = || BytePermit { budget: Arc::clone(budget), bytes: 0 };
+        self.permit.get_or_insert_with(nothing).try_grow(bytes.next_multiple_of(Self::STEP_BYTES))
     }
 }
 

@@ -260,15 +260,26 @@ pub fn set_offset_and_epoch(batch: &mut [u8], base_offset: Offset, epoch: Leader
 /// # Panics
 /// If `batch` is shorter than a header.
 pub fn set_timestamps(batch: &mut [u8], timestamp_type: TimestampType, max_timestamp: Timestamp) {
-    let low_attributes = &mut batch[AT_ATTRIBUTES + 1];
+    let (head, records) = batch.split_first_chunk_mut().expect("framing comes first");
+    set_timestamps_apart(head, records, timestamp_type, max_timestamp);
+}
+
+/// As [`set_timestamps`], for a header that does not lie before its records.
+pub(super) fn set_timestamps_apart(
+    head: &mut [u8; HEADER_LEN],
+    records: &[u8],
+    timestamp_type: TimestampType,
+    max_timestamp: Timestamp,
+) {
+    let low_attributes = &mut head[AT_ATTRIBUTES + 1];
     match timestamp_type {
         TimestampType::CreateTime => *low_attributes &= !(LOG_APPEND_TIME as u8),
         TimestampType::LogAppendTime => *low_attributes |= LOG_APPEND_TIME as u8,
     }
     let max_timestamp = max_timestamp.get().to_be_bytes();
-    batch[AT_MAX_TIMESTAMP..AT_MAX_TIMESTAMP + 8].copy_from_slice(&max_timestamp);
-    let crc = compute_crc(batch);
-    set_crc(batch, crc);
+    head[AT_MAX_TIMESTAMP..AT_MAX_TIMESTAMP + 8].copy_from_slice(&max_timestamp);
+    let crc = ::crc32c::crc32c_append(compute_crc(head), records);
+    set_crc(head, crc);
 }
 
 /// Stores the checksum.

@@ -20,10 +20,11 @@ use std::sync::Arc;
 
 use super::batch::{
     BatchHeader, HEADER_LEN, MAGIC_V2, compute_crc, set_offset_and_epoch, set_timestamps,
+    set_timestamps_apart,
 };
 use super::compress::{Compression, DecompressError};
 use super::joins::JoinGuard;
-use super::reader::ReadRecordError;
+use super::reader::{ReadRecordError, RecordReader};
 use super::scan::{Framing, FramingError, frame};
 use crate::config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
 use crate::env::ByteBudget;
@@ -69,7 +70,7 @@ pub struct BatchRules {
     pub validation: Validation,
     /// Produce before v7 may not carry zstd.
     pub zstd_allowed: bool,
-    /// Where the memory of batches that are rewritten counts; nowhere for `None`.
+    /// Where the memory of batches that are decompressed or rewritten counts; nowhere for `None`.
     pub memory: Option<Arc<ByteBudget>>,
 }
 
@@ -119,8 +120,16 @@ impl BatchRules {
         now.get().saturating_add(self.timestamp_after_max_ms)
     }
 
-    fn record_bytes_max(&self) -> usize {
-        usize::try_from(self.max_decompressed_message_bytes).unwrap_or(0)
+    /// Reads the records of a client within these rules, decompressing at most `limit` bytes.
+    fn reader<'a>(
+        &'a self,
+        header: &BatchHeader,
+        records: &'a [u8],
+        limit: usize,
+    ) -> Result<RecordReader<'a>, ReadRecordError> {
+        let record_bytes_max = usize::try_from(self.max_decompressed_message_bytes).unwrap_or(0);
+        let reader = RecordReader::new(header, records, limit)?;
+        Ok(reader.with_record_bytes_max(record_bytes_max).with_budget(self.memory.as_ref()))
     }
 
     /// What batches in `codec` are to be stored with, if not as they are.
@@ -193,11 +202,21 @@ impl CheckedBatch<'_> {
     /// # Panics
     /// If `to` has not the length of the batch.
     pub fn write_to(&self, to: &mut [u8], base_offset: Offset, epoch: LeaderEpoch) {
-        to.copy_from_slice(&self.bytes);
-        set_offset_and_epoch(to, base_offset, epoch);
+        let (head, records) = self.stored(base_offset, epoch);
+        to[..HEADER_LEN].copy_from_slice(&head);
+        to[HEADER_LEN..].copy_from_slice(records);
+    }
+
+    /// The batch as it lies in the log: its header with what the leader sets, and the records behind it, which are not copied.
+    pub fn stored(&self, base_offset: Offset, epoch: LeaderEpoch) -> ([u8; HEADER_LEN], &[u8]) {
+        let (head, records) =
+            self.bytes.split_first_chunk().expect("checked batches have a header");
+        let mut head = *head;
+        set_offset_and_epoch(&mut head, base_offset, epoch);
         if let Some(time) = self.log_append_time {
-            set_timestamps(to, TimestampType::LogAppendTime, time);
+            set_timestamps_apart(&mut head, records, TimestampType::LogAppendTime, time);
         }
+        (head, records)
     }
 }
 
@@ -239,13 +258,27 @@ pub enum BatchRejection {
     #[error("{0}")]
     UnknownCodec(String),
     /// KAFKA_STORAGE_ERROR: the client comes again.
-    #[error("there is no memory for rewriting the batch now (highwater.memory.bytes)")]
+    #[error("there is no memory for the records of the batch now (highwater.memory.bytes)")]
     NoMemory,
 }
 
 impl BatchRejection {
     fn invalid(reason: impl Into<String>) -> Self {
         Self::InvalidRecord { reason: reason.into(), records: Vec::new() }
+    }
+}
+
+impl From<ReadRecordError> for BatchRejection {
+    fn from(error: ReadRecordError) -> Self {
+        match error {
+            ReadRecordError::NoMemory => Self::NoMemory,
+            ReadRecordError::BeyondBudget { .. } => Self::TooLarge(error.to_string()),
+            // A right checksum means that the client sent it so: to send it again would not help, as CORRUPT_MESSAGE suggests.
+            ReadRecordError::Damage(_)
+            | ReadRecordError::Codec(_)
+            | ReadRecordError::Decompress(_)
+            | ReadRecordError::RecordTooLarge { .. } => Self::invalid(error.to_string()),
+        }
     }
 }
 
@@ -430,8 +463,7 @@ fn finish<'a>(
     rules: &BatchRules,
     now: Timestamp,
 ) -> Result<CheckedBatch<'a>, BatchRejection> {
-    // A right checksum means that the client sent it so: to send it again would not help, as CORRUPT_MESSAGE suggests.
-    let walk = walked.map_err(|error| BatchRejection::invalid(error.to_string()))?;
+    let walk = walked?;
     walk.faults.verdict()?;
     let codec = header.codec().map_err(|error| BatchRejection::invalid(error.to_string()))?;
     let bytes = match rules.recompression(codec) {

@@ -18,8 +18,9 @@ use crate::config::Codec;
 
 pub use lz4::HeaderChecksum;
 
-/// Room that a stream codec is given at least, each time it is asked for more.
-const PIECE_LEN: usize = 32 * 1024;
+/// Room that a stream codec is given at least, each time it is asked for more. A zstd frame that fits is decompressed in one
+/// go, without a copy.
+const PIECE_LEN: usize = 128 * 1024;
 
 /// How to compress: a codec and its level, as `compression.<codec>.level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +116,19 @@ impl<'a> Decompressor<'a> {
         }
     }
 
+    /// About the most memory that `to` and the codec itself have filled once [`Decompressor::read_more`] has been called with it.
+    pub fn held_bytes_max(&self, to: &Vec<u8>) -> usize {
+        let piece = room_for_piece(to);
+        let more = match &self.0 {
+            Stream::Stored(bytes) => bytes.len(),
+            Stream::Gzip(_) => piece,
+            Stream::Snappy(stream) => stream.next_len(),
+            Stream::Lz4(stream) => stream.next_len_max(),
+            Stream::Zstd(stream) => piece + stream.history_bytes(piece),
+        };
+        to.len() + more
+    }
+
     /// All that is left, if it is no more than `limit` bytes.
     pub fn read_all(mut self, limit: usize) -> Result<Vec<u8>, DecompressError> {
         let mut out = Vec::new();
@@ -129,7 +143,11 @@ impl<'a> Decompressor<'a> {
 
 /// Makes room for one more piece.
 fn reserve_piece(to: &mut Vec<u8>) {
-    if to.capacity() - to.len() < PIECE_LEN {
-        to.reserve(PIECE_LEN);
-    }
+    to.reserve_exact(room_for_piece(to));
+}
+
+/// The spare room of `to` when it is given to a codec. It grows by a quarter: a codec fills all of it.
+fn room_for_piece(to: &Vec<u8>) -> usize {
+    let spare = to.capacity() - to.len();
+    if spare >= PIECE_LEN { spare } else { PIECE_LEN.max(to.len() / 4) }
 }

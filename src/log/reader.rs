@@ -4,18 +4,27 @@
 //! grows to the largest record, as its bytes arrive. The window of a finished reader is kept for the next one of its thread.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use super::batch::{BatchHeader, UnknownCodec};
 use super::compress::{DecompressError, Decompressor};
 use super::cursor::{Cursor, CursorError};
 use super::record::{Record, RecordDamage, Records, end_of_records};
 use crate::config::Codec;
+use crate::env::{ByteBudget, GrowingPermit};
 
 #[cfg(test)]
 mod tests;
 
 /// A window above this is given back, so that one large record does not hold memory for ever.
 const WINDOW_KEPT_MAX: usize = 256 * 1024;
+
+/// Bytes of window and codec that a thread may hold without counting them: enough for the batches of 1 MB that clients make, which so
+/// are checked however full the budget is. The threads are bounded.
+const HELD_BYTES_FREE: usize = 1536 * 1024;
+
+/// The part of the budget that one batch may have, one byte in so many: more may never be free.
+const BUDGET_SHARE: usize = 2;
 
 /// Most bytes that a stored batch may decompress to: it was checked when it was appended. They pass through a window, so this
 /// bounds time, not memory.
@@ -46,6 +55,17 @@ pub enum ReadRecordError {
         /// `max.decompressed.message.bytes`.
         limit: usize,
     },
+    /// The budget has no room now for what decompressing holds.
+    #[error("there is no memory for decompressing the records now (highwater.memory.bytes)")]
+    NoMemory,
+    /// It never has.
+    #[error(
+        "decompressing the records takes more than {limit} bytes of memory (highwater.memory.bytes)"
+    )]
+    BeyondBudget {
+        /// What one batch may have.
+        limit: usize,
+    },
 }
 
 /// The records of one batch of magic 2, in order. Ends behind the first error.
@@ -70,6 +90,7 @@ struct Packed<'a> {
     limit: usize,
     record_limit: usize,
     at_end: bool,
+    memory: GrowingPermit<'a>,
 }
 
 /// Hands each record of a batch to `look`, in order. Faster than a reader for records that are not compressed.
@@ -85,11 +106,7 @@ pub(super) fn each_record(
         }
         return Ok(());
     }
-    let mut reader = RecordReader::new(header, records, decompressed_bytes_max)?;
-    while let Some(record) = reader.next() {
-        look(&record?);
-    }
-    Ok(())
+    RecordReader::new(header, records, decompressed_bytes_max)?.for_each(look)
 }
 
 impl<'a> RecordReader<'a> {
@@ -109,6 +126,7 @@ impl<'a> RecordReader<'a> {
                 limit: decompressed_bytes_max,
                 record_limit: usize::MAX,
                 at_end: false,
+                memory: GrowingPermit::default(),
             })),
         };
         Ok(Self { source, left: header.records_count, ended: false })
@@ -120,6 +138,25 @@ impl<'a> RecordReader<'a> {
             packed.record_limit = record_bytes_max;
         }
         self
+    }
+
+    /// Counts what window and codec hold against `budget`, before they take it.
+    pub fn with_budget(mut self, budget: Option<&'a Arc<ByteBudget>>) -> Self {
+        if let Source::Packed(packed) = &mut self.source {
+            packed.memory = GrowingPermit::of(budget);
+        }
+        self
+    }
+
+    /// Hands each record to `look`, in order, up to the first error. Faster than [`RecordReader::next`] for compressed ones.
+    pub fn for_each(mut self, mut look: impl FnMut(&Record<'_>)) -> Result<(), ReadRecordError> {
+        while let Some(record) = self.next() {
+            look(&record?);
+            if let Source::Packed(packed) = &mut self.source {
+                self.left -= packed.each_in_window(self.left, &mut look);
+            }
+        }
+        Ok(())
     }
 
     /// The next record, borrowed until the one after it.
@@ -165,6 +202,24 @@ impl Packed<'_> {
         Ok(record)
     }
 
+    /// Walks up to `most` records that lie whole in the window, where they lie; how many. Whatever is cut or wrong is left to
+    /// [`Packed::next`].
+    fn each_in_window(&mut self, most: i32, look: &mut impl FnMut(&Record<'_>)) -> i32 {
+        let mut rest = &self.window[self.at..];
+        let mut count = 0;
+        while count < most {
+            let mut from = Cursor::new(rest);
+            match Record::read(&mut from) {
+                Ok(record) if rest.len() - from.rest().len() <= self.record_limit => look(&record),
+                Ok(_) | Err(_) => break,
+            }
+            rest = from.rest();
+            count += 1;
+        }
+        self.at = self.window.len() - rest.len();
+        count
+    }
+
     /// Whether the window goes on with a whole record, or with what no further bytes make one.
     fn holds_record(&self) -> Result<bool, ReadRecordError> {
         let mut from = Cursor::new(&self.window[self.at..]);
@@ -195,6 +250,7 @@ impl Packed<'_> {
     fn refill(&mut self) -> Result<(), ReadRecordError> {
         self.window.drain(..self.at);
         self.at = 0;
+        self.cover_next_piece()?;
         let before = self.window.len();
         self.at_end = !self.stream.read_more(&mut self.window)?;
         self.decompressed += self.window.len() - before;
@@ -202,6 +258,16 @@ impl Packed<'_> {
             return Err(DecompressError::TooLarge { limit: self.limit }.into());
         }
         Ok(())
+    }
+
+    fn cover_next_piece(&mut self) -> Result<(), ReadRecordError> {
+        let held = self.stream.held_bytes_max(&self.window);
+        let counted = held.saturating_sub(HELD_BYTES_FREE);
+        let limit = self.memory.limit_bytes() / BUDGET_SHARE;
+        if counted > limit {
+            return Err(ReadRecordError::BeyondBudget { limit });
+        }
+        if self.memory.cover(counted) { Ok(()) } else { Err(ReadRecordError::NoMemory) }
     }
 }
 

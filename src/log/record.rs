@@ -117,16 +117,19 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Appends it, with its length in front.
-    pub(super) fn write(&self, to: &mut Vec<u8>) {
+    /// Its bytes behind its length.
+    pub(super) fn body_len(&self) -> usize {
         let lens = [self.key, self.value].map(|field| nullable_len(field));
-        let len = 1
-            + varlong_len(self.timestamp_delta)
+        1 + varlong_len(self.timestamp_delta)
             + varlong_len(self.offset_delta.into())
             + lens.iter().sum::<usize>()
             + varlong_len(self.headers.count as i64)
-            + self.headers.bytes.len();
-        put_len(to, len);
+            + self.headers.bytes.len()
+    }
+
+    /// Appends it, with its length in front.
+    pub(super) fn write(&self, to: &mut Vec<u8>) {
+        put_len(to, self.body_len());
         to.push(self.attributes.cast_unsigned());
         put_varlong(to, self.timestamp_delta);
         put_varint(to, self.offset_delta);
@@ -180,16 +183,19 @@ impl<'a> Headers<'a> {
         if count == 0 {
             return Ok(Self::NONE);
         }
-        Self::read_some(from, count)
+        let headers = Self::at_start_of(from.rest(), count)?;
+        from.take(headers.bytes.len())?;
+        Ok(headers)
     }
 
-    fn read_some(from: &mut Cursor<'a>, count: i32) -> Result<Self, RecordDamage> {
-        let bytes = from.rest();
+    /// With a cursor of its own, so that the caller's stays in registers.
+    fn at_start_of(bytes: &'a [u8], count: i32) -> Result<Self, RecordDamage> {
+        let mut from = Cursor::new(bytes);
         // A header has two bytes or more.
         let possible = usize::try_from(count).ok().filter(|count| *count <= bytes.len() / 2);
         let count = possible.ok_or(RecordDamage::HeaderCount(count))?;
         for _ in 0..count {
-            Self::read_one(from)?;
+            Self::read_one(&mut from)?;
         }
         Ok(Self { count, bytes: &bytes[..bytes.len() - from.rest().len()] })
     }

@@ -3,7 +3,7 @@
 use super::{BatchRejection, BatchRules};
 use crate::config::{Codec, TimestampType};
 use crate::log::batch::BatchHeader;
-use crate::log::reader::{ReadRecordError, RecordReader};
+use crate::log::reader::ReadRecordError;
 use crate::log::record::{Record, Records};
 use crate::types::Timestamp;
 
@@ -42,11 +42,7 @@ pub(super) fn walk(
             visit.record(&record?);
         }
     } else {
-        let mut reader = RecordReader::new(header, records, limit)?
-            .with_record_bytes_max(rules.record_bytes_max());
-        while let Some(record) = reader.next() {
-            visit.record(&record?);
-        }
+        rules.reader(header, records, limit)?.for_each(|record| visit.record(record))?;
     }
     Ok(visit.walk)
 }
@@ -85,7 +81,7 @@ impl Visit {
         // Of a batch that claims the broker's time this is what its records will show once the claim is cleared.
         let timestamp = self.base_timestamp.wrapping_add(record.timestamp_delta);
         if let Some(fault) = self.fault(record, timestamp) {
-            self.add(fault, record, timestamp);
+            self.add(fault, *record, timestamp);
         }
         self.walk.offsets_in_order &= record.offset_delta == self.index;
         self.walk.max_timestamp = self.walk.max_timestamp.max(Timestamp::new(timestamp));
@@ -104,10 +100,11 @@ impl Visit {
         (self.batch_time == TimestampType::LogAppendTime).then_some(Fault::TimestampType)
     }
 
+    /// Takes a copy, so that records without a fault are never put together in memory.
     #[cold]
-    fn add(&mut self, fault: Fault, record: &Record<'_>, timestamp: i64) {
+    fn add(&mut self, fault: Fault, record: Record<'_>, timestamp: i64) {
         if self.walk.faults.count(fault) {
-            let text = self.describe(fault, record, timestamp);
+            let text = self.describe(fault, &record, timestamp);
             self.walk.faults.listed.push((self.index, text));
         }
     }

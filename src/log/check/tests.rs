@@ -478,3 +478,42 @@ fn faults_named_are_limited() {
     assert_eq!(records.len(), 1000);
     assert!(reason.contains("due to 5000 record errors in total"), "{reason}");
 }
+
+#[test]
+fn what_decompressing_holds_counts_against_the_budget_in_every_codec() {
+    let zeros = vec![0; 4 << 20];
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let mut builder = BatchBuilder::new(template(codec));
+        builder.append(NOW, None, Some(&zeros));
+        let large = builder.build().unwrap();
+        let small = BatchRules { memory: Some(ByteBudget::new(2 << 20)), ..rules() };
+        assert_refused(check_batch(&large, &small, NOW), "MESSAGE_TOO_LARGE: decompressing");
+
+        let budget = ByteBudget::new(32 << 20);
+        let ample = BatchRules { memory: Some(Arc::clone(&budget)), ..rules() };
+        let others = budget.try_take(budget.limit_bytes());
+        assert_refused(check_batch(&large, &ample, NOW), "KAFKA_STORAGE_ERROR");
+        let usual = batch_of(template(codec), &[NOW.get(); 4_500]);
+        assert!(check_batch(&usual, &ample, NOW).is_ok(), "{codec:?}: 1 MB needs no budget");
+        drop(others);
+        assert!(check_batch(&large, &ample, NOW).is_ok(), "{codec:?}");
+        assert_eq!(budget.used_bytes(), 0);
+    }
+}
+
+#[test]
+fn memory_that_a_codec_takes_for_many_small_records_counts_too() {
+    let plain = batch_of(template(Codec::None), &[NOW.get(); 40_000]);
+    let (head, records) = plain.split_at(HEADER_LEN);
+    let one_block = snap::raw::Encoder::new().compress_vec(records).unwrap();
+    let mut long_window = zstd::bulk::Compressor::new(1).unwrap();
+    long_window.window_log(27).unwrap();
+    let small = BatchRules { memory: Some(ByteBudget::new(4 << 20)), ..rules() };
+    for (codec, packed) in [(2, one_block), (4, long_window.compress(records).unwrap())] {
+        let batch = [head, &packed].concat();
+        let batch = patched(&batch, 8, &(batch.len() as i32 - 12).to_be_bytes());
+        let batch = patched(&batch, 22, &[codec]);
+        assert!(check(&batch).is_ok());
+        assert_refused(check_batch(&batch, &small, NOW), "MESSAGE_TOO_LARGE: decompressing");
+    }
+}

@@ -73,6 +73,11 @@ impl<'a> Stream<'a> {
         Ok(false)
     }
 
+    /// Most bytes that the next read appends.
+    pub(super) fn next_len_max(&self) -> usize {
+        self.block_len_max.min(self.input.rest().len().saturating_mul(RATIO_MAX))
+    }
+
     fn read_block(&mut self, to: &mut Vec<u8>) -> Result<(), DecompressError> {
         let prefix =
             u32::from_le_bytes(self.input.array().map_err(|_| corrupt("the stream is cut"))?);

@@ -33,6 +33,7 @@ pub(super) fn compress(records: &[u8]) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
+#[derive(Clone)]
 pub(super) struct Stream<'a> {
     input: &'a [u8],
     framed: bool,
@@ -47,11 +48,7 @@ impl<'a> Stream<'a> {
 
     pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
         while let Some(block) = self.next_block()? {
-            let len = decompress_len(block).map_err(|error| corrupt(&error.to_string()))?;
-            if len > block.len() * RATIO_MAX {
-                return Err(corrupt("a block promises more than it can hold"));
-            }
-            let start = to.len();
+            let (start, len) = (to.len(), len_of(block)?);
             to.resize(start + len, 0);
             self.decoder
                 .decompress(block, &mut to[start..])
@@ -61,6 +58,13 @@ impl<'a> Stream<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// Bytes that the next read appends; none if it fails.
+    pub(super) fn next_len(&self) -> usize {
+        let mut ahead = self.clone();
+        let mut lens = std::iter::from_fn(|| len_of(ahead.next_block().ok()??).ok());
+        lens.find(|len| *len > 0).unwrap_or(0)
     }
 
     fn next_block(&mut self) -> Result<Option<&'a [u8]>, DecompressError> {
@@ -83,6 +87,15 @@ impl<'a> Stream<'a> {
         self.input = rest;
         Ok(Some(block))
     }
+}
+
+/// What a block holds.
+fn len_of(block: &[u8]) -> Result<usize, DecompressError> {
+    let len = decompress_len(block).map_err(|error| corrupt(&error.to_string()))?;
+    if len > block.len() * RATIO_MAX {
+        return Err(corrupt("a block promises more than it can hold"));
+    }
+    Ok(len)
 }
 
 fn corrupt(reason: &str) -> DecompressError {

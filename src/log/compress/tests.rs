@@ -145,3 +145,14 @@ fn lz4_features_that_kafka_cannot_read_are_refused() {
     assert!(!with(0x60, 0x30), "block size");
     assert!(!with(0x60, 0xc0), "reserved");
 }
+
+#[test]
+fn a_stream_that_was_cut_leaves_nothing_to_the_next_one_of_its_thread() {
+    let plain = b"the same words again, and the same words again".repeat(20);
+    let packed = zstd::bulk::compress(&plain, 3).unwrap();
+    let read = |bytes| Decompressor::new(Codec::Zstd, bytes)?.read_all(plain.len());
+    for len in 1..packed.len() {
+        assert!(read(&packed[..len]).is_err());
+        assert_eq!(read(&packed).as_ref(), Ok(&plain), "behind one of {len} bytes");
+    }
+}

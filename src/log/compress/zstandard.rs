@@ -3,37 +3,59 @@
 //! A frame may ask for a window of up to 128 MiB, the library's own limit and Kafka's. The library takes it from the system
 //! untouched, so that only what is really decompressed costs memory.
 
-use zstd::stream::raw::{Decoder, InBuffer, Operation as _, OutBuffer};
+use std::cell::Cell;
+
+use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
 use super::{DecompressError, reserve_piece};
 use crate::config::Codec;
 
+/// A decoder that has grown beyond this for a window is not kept.
+const DECODER_KEPT_BYTES_MAX: usize = 256 * 1024;
+
+thread_local! {
+    /// The last decoder of this thread: a new one asks the processor what it can do, which a virtual machine answers slowly.
+    static DECODER: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
+}
+
 pub(super) struct Stream<'a> {
     input: &'a [u8],
-    state: Decoder<'static>,
+    /// `None` only while being dropped.
+    state: Option<DCtx<'static>>,
+    /// Came out so far.
+    written: usize,
     /// Between two frames.
     whole: bool,
 }
 
 impl<'a> Stream<'a> {
     pub(super) fn new(input: &'a [u8]) -> Result<Self, DecompressError> {
-        let state = Decoder::new().map_err(|error| corrupt(&error.to_string()))?;
-        Ok(Self { input, state, whole: false })
+        let state = DECODER
+            .take()
+            .or_else(DCtx::try_create)
+            .ok_or_else(|| corrupt("there is no memory for a decoder"))?;
+        Ok(Self { input, state: Some(state), written: 0, whole: false })
+    }
+
+    /// What the library has filled of its window once `more` bytes have come out.
+    pub(super) fn history_bytes(&self, more: usize) -> usize {
+        self.state.as_ref().map_or(0, DCtx::sizeof).min(self.written + more)
     }
 
     pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
+        let state = self.state.as_mut().expect("taken only in drop");
         while !(self.whole && self.input.is_empty()) {
             reserve_piece(to);
             let start = to.len();
             let mut input = InBuffer::around(self.input);
             let mut output = OutBuffer::around_pos(to, start);
-            let hint = self
-                .state
-                .run(&mut input, &mut output)
-                .map_err(|error| corrupt(&error.to_string()))?;
+            let hint = state
+                .decompress_stream(&mut output, &mut input)
+                .map_err(|code| corrupt(get_error_name(code)))?;
             let (read, written) = (input.pos(), output.pos() - start);
             self.input = &self.input[read..];
             self.whole = hint == 0;
+            self.written += written;
             if written > 0 {
                 return Ok(true);
             }
@@ -42,6 +64,17 @@ impl<'a> Stream<'a> {
             }
         }
         Ok(false)
+    }
+}
+
+impl Drop for Stream<'_> {
+    fn drop(&mut self) {
+        if let Some(mut state) = self.state.take()
+            && state.sizeof() <= DECODER_KEPT_BYTES_MAX
+            && state.reset(ResetDirective::SessionOnly).is_ok()
+        {
+            DECODER.set(Some(state));
+        }
     }
 }
 
