@@ -201,6 +201,20 @@ impl File for DiskFile {
         self.0.write_all_at(bytes, position)
     }
 
+    fn write_both_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
+        let mut left = &mut [io::IoSlice::new(head), io::IoSlice::new(body)][..];
+        let (mut at, end) = (position, position + (head.len() + body.len()) as u64);
+        while at < end {
+            let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, left, at))?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            io::IoSlice::advance_slices(&mut left, written);
+            at += written as u64;
+        }
+        Ok(())
+    }
+
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {

@@ -146,6 +146,10 @@ pub enum Cached {
 pub trait File: Send + Sync + Debug {
     /// Writes all of `bytes` at `position`; after an error any prefix may have been written.
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
+    /// As [`File::write_all_at`] for `head` and, right behind it, `body`: one system call where the system has it (`pwritev`).
+    fn write_both_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
+        self.write_all_at(&[head, body].concat(), position)
+    }
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
     /// As [`File::read_at`], but only what is in the page cache: `None` if the disk would have to be asked. Never blocks.

@@ -212,7 +212,8 @@ impl Log {
         Ok(())
     }
 
-    /// The one copy of the batch, into the tail, is also what is written from: offset and epoch are set there.
+    /// The one copy of the batch, into the tail, is also what is written from: offset and epoch are set there. Without a
+    /// tail the records are written from where they were received.
     fn write(
         &mut self,
         batch: &CheckedBatch<'_>,
@@ -230,9 +231,8 @@ impl Log {
             batch.write_to(room, header.base_offset, header.partition_leader_epoch);
             return log.write_all_at(room, position);
         }
-        let mut copy = vec![0; len];
-        batch.write_to(&mut copy, header.base_offset, header.partition_leader_epoch);
-        log.write_all_at(&copy, position)
+        let (head, records) = batch.stored(header.base_offset, header.partition_leader_epoch);
+        log.write_both_at(&head, records, position)
     }
 
     /// The batch is in the file: everything from here on only counts it in.

@@ -24,6 +24,7 @@ impl LogView {
         if from >= end {
             return Ok(Some(Slice::default()));
         }
+        self.tail.want();
         let Some(first) = self.find_in_tail(from) else { return Ok(None) };
         let Some(end) = self.end_in_tail(end) else { return Ok(None) };
         let range = cut(&first, end, &limit);

@@ -3,8 +3,11 @@
 //! [`TailWriter`] belongs to the log's appender; readers hold an [`Arc<Tail>`](Tail), an immutable list of chunks that is
 //! replaced when a chunk is begun or dropped. How far they may read is said by the view, not here. A batch never spans two
 //! chunks, so a scan of batch headers stays within one.
+//!
+//! A tail is kept only while somebody reads the log: the copy into it goes to memory that no cache of the processor holds.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use smallvec::SmallVec;
 
@@ -15,6 +18,9 @@ use crate::types::{Offset, Timestamp};
 
 /// Most bytes of one log in memory; older chunks are dropped.
 const TAIL_BYTES_MAX: usize = 4 << 20;
+/// After so many bytes without a read there is no tail until the next one. A consumer that keeps up asks more often: this is what it
+/// takes of a partition at a time (`max.partition.fetch.bytes`).
+const UNREAD_BYTES_MAX: usize = 1 << 20;
 /// A chunk filled faster than this is followed by one of twice its size.
 const FAST_FILL_MS: i64 = 1_000;
 /// A chunk filled slower than this is followed by one of half its size.
@@ -24,6 +30,8 @@ const SLOW_FILL_MS: i64 = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     chunks: SmallVec<[TailChunk; 4]>,
+    /// Set by readers, cleared by the appender. A hint: one that is lost costs a read from the page cache.
+    is_wanted: AtomicBool,
 }
 
 #[derive(Clone, Debug)]
@@ -36,6 +44,11 @@ pub(super) struct TailChunk {
 }
 
 impl Tail {
+    /// Somebody reads the log: what is appended next is worth keeping.
+    pub(super) fn want(&self) {
+        self.is_wanted.store(true, Ordering::Relaxed);
+    }
+
     /// The chunk that holds `offset`, if the tail reaches back so far.
     pub(super) fn chunk_of(&self, offset: Offset) -> Option<&TailChunk> {
         let after = self.chunks.partition_point(|chunk| chunk.first_offset <= offset);
@@ -75,6 +88,8 @@ pub(super) struct TailWriter {
     writer: Option<ChunkWriter>,
     next_chunk_bytes: usize,
     chunk_begun: Timestamp,
+    /// Appended since the tail was last wanted.
+    unread_bytes: usize,
 }
 
 impl TailWriter {
@@ -86,6 +101,7 @@ impl TailWriter {
             writer: None,
             next_chunk_bytes: CHUNK_BYTES_FIRST,
             chunk_begun: Timestamp::NONE,
+            unread_bytes: 0,
         }
     }
 
@@ -95,7 +111,7 @@ impl TailWriter {
     }
 
     /// Room for one batch of `len` bytes that will lie at `position` and begin with `offset`. Private until
-    /// [`TailWriter::publish`]. `None` if there is no memory: then the tail is empty from now on.
+    /// [`TailWriter::publish`]. `None` if there is no memory or no reader: then the tail is empty from now on.
     pub(super) fn room(
         &mut self,
         len: usize,
@@ -103,6 +119,14 @@ impl TailWriter {
         offset: Offset,
         now: Timestamp,
     ) -> Option<&mut [u8]> {
+        if self.tail.is_wanted.swap(false, Ordering::Relaxed) {
+            self.unread_bytes = 0;
+        }
+        if self.unread_bytes >= UNREAD_BYTES_MAX {
+            self.clear();
+            return None;
+        }
+        self.unread_bytes += len;
         if self.writer.as_ref().is_none_or(|writer| writer.free_len() < len) {
             self.begin_chunk(len, position, offset, now);
         }
@@ -168,6 +192,6 @@ impl Tail {
     fn with(&self, last: TailChunk) -> Self {
         let keep_from = last.position.saturating_sub(TAIL_BYTES_MAX as u64);
         let kept = self.chunks.iter().filter(|chunk| chunk.position >= keep_from);
-        Self { chunks: kept.cloned().chain([last.clone()]).collect() }
+        Self { chunks: kept.cloned().chain([last.clone()]).collect(), ..Self::default() }
     }
 }

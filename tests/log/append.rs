@@ -283,6 +283,29 @@ fn an_idle_log_gives_memory_and_files_back_and_goes_on() {
 }
 
 #[test]
+fn a_log_that_nobody_reads_keeps_no_tail_until_somebody_does() {
+    let directory = TempDir::new().unwrap();
+    let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
+    let mut log = open(&args);
+    let large = one(60_000, NOW.get());
+    for _ in 0..40 {
+        log.append(&checked(&large), EPOCH, NOW).unwrap();
+    }
+    args.tail_pool.trim();
+    assert_eq!(args.tail_pool.held_bytes(), 0);
+    let view = log.view();
+    assert!(view.read_tail(Offset::new(39), limit(view.log_end, 1)).unwrap().is_none());
+    for offset in 40..80 {
+        log.append(&checked(&large), EPOCH, NOW).unwrap();
+        assert_eq!(read_tail(log.view(), offset).len(), large.len());
+    }
+    let stored = |offset: i64| {
+        [&offset.to_be_bytes(), &large[8..12], &EPOCH.get().to_be_bytes(), &large[16..]].concat()
+    };
+    assert!(read_all(log.view(), Offset::ZERO) == (0..80).flat_map(stored).collect::<Vec<_>>());
+}
+
+#[test]
 fn without_memory_for_a_tail_appends_and_reads_go_on() {
     let directory = TempDir::new().unwrap();
     let mut args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
