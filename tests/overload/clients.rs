@@ -101,17 +101,22 @@ impl Clients {
     }
 
     /// Ends all of them; what they were told.
-    pub(crate) fn stop(self) -> String {
+    pub(crate) fn stop(mut self) -> String {
         self.shared.over.store(true, Ordering::Relaxed);
-        self.threads
-            .into_iter()
-            .for_each(|thread| thread.join().expect("a client as it should be"));
+        self.threads.drain(..).for_each(|thread| thread.join().expect("a client as it should be"));
         let count = |of: &AtomicU64| of.load(Ordering::Relaxed);
         format!(
             "told {} times to try again, connected {} times anew",
             count(&self.shared.told_to_retry),
             count(&self.shared.disconnected),
         )
+    }
+}
+
+/// Those of a test that has failed must not load the next one.
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.shared.over.store(true, Ordering::Relaxed);
     }
 }
 
@@ -235,7 +240,10 @@ fn until_done(what: &str, step: impl Fn() -> Result<(), KafkaError>) {
 }
 
 pub(crate) fn produce_request(topic: &str, partition: i32, value: Bytes) -> ProduceRequest {
-    let records = batch(&[(&value, 1_700_000_000_000)], None);
+    produce_batch(topic, partition, batch(&[(&value, 1_700_000_000_000)], None))
+}
+
+pub(crate) fn produce_batch(topic: &str, partition: i32, records: Vec<u8>) -> ProduceRequest {
     let data =
         PartitionProduceData::default().with_index(partition).with_records(Some(records.into()));
     let topic = TopicProduceData::default()
@@ -268,7 +276,7 @@ fn large(shared: &Shared, number: usize) {
     }
 }
 
-fn fetch_everything(topic: &str) -> FetchRequest {
+pub(crate) fn fetch_everything(topic: &str) -> FetchRequest {
     let partition = |index| {
         FetchPartition::default()
             .with_partition(index)

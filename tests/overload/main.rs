@@ -21,6 +21,7 @@
 #[path = "../support/batches.rs"]
 mod batches;
 mod clients;
+mod crowds;
 mod ledger;
 mod limit;
 mod probe;
@@ -32,12 +33,14 @@ mod processes;
 #[path = "../support/raw.rs"]
 mod raw;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clients::Clients;
 use ledger::Ledger;
 use limit::MemoryLimit;
+use parking_lot::Mutex;
 use process::Process;
 use processes::create_topic;
 
@@ -48,6 +51,18 @@ const PARTITIONS: i32 = 64;
 /// Of load, in each round.
 const ROUND: Duration = Duration::from_secs(8);
 
+/// Each test loads all of the machine or measures it, so they take turns.
+static MACHINE: Mutex<()> = Mutex::new(());
+
+fn start_within(limit: &MemoryLimit, directory: &Path) -> Process {
+    println!("limit: {limit:?}");
+    let mut variables = vec![("RUST_LOG", "error")];
+    if limit.group().is_none() {
+        variables.push(("HIGHWATER_MEMORY_BYTES", BUDGET));
+    }
+    Process::start_in_group(directory, &variables, limit.group())
+}
+
 fn rounds() -> usize {
     let given = std::env::var("HIGHWATER_OVERLOAD_ROUNDS");
     given.map_or(1, |text| text.parse().expect("a number"))
@@ -55,14 +70,10 @@ fn rounds() -> usize {
 
 #[test]
 fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_is_lost() {
+    let _machine = MACHINE.lock();
     let directory = tempfile::tempdir().unwrap();
     let limit = MemoryLimit::new(LIMIT_BYTES);
-    println!("limit: {limit:?}");
-    let mut variables = vec![("RUST_LOG", "error")];
-    if limit.group().is_none() {
-        variables.push(("HIGHWATER_MEMORY_BYTES", BUDGET));
-    }
-    let mut broker = Process::start_in_group(directory.path(), &variables, limit.group());
+    let mut broker = start_within(&limit, directory.path());
     let address = broker.address().to_string();
     for round in 0..rounds() {
         let topic = format!("overload-{round}");
@@ -85,6 +96,7 @@ fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_i
 
 #[test]
 fn clients_that_read_nothing_or_send_a_byte_a_second_cost_others_nothing() {
+    let _machine = MACHINE.lock();
     let directory = tempfile::tempdir().unwrap();
     let mut broker = Process::start(directory.path(), &[("RUST_LOG", "error")]);
     let address = broker.address().to_string();

@@ -41,6 +41,11 @@ impl Connection {
         self.stream.write_all(&frame_of(self.correlation_id, version, request))
     }
 
+    /// Waits until an answer begins to arrive, and reads nothing of it.
+    pub fn await_answer(&self) -> io::Result<()> {
+        self.stream.peek(&mut [0]).map(drop)
+    }
+
     /// The next answer, which is that of an `R`.
     pub fn answer<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
         let mut len = [0; 4];
