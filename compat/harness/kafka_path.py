@@ -46,7 +46,7 @@ rootLogger.appenderRef.c.ref=C
 
 WRAPPER = """#!/bin/sh
 exec java -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dlog4j2.configurationFile={folder}/log4j2.properties \\
-  -cp "${{CLASSPATH:+$CLASSPATH:}}{libraries}/*" {main} "$@"
+  $KAFKA_OPTS -cp "${{CLASSPATH:+$CLASSPATH:}}{libraries}/*" {main} "$@"
 """
 
 

@@ -4,6 +4,7 @@
 `expected/cli/STEP.highwater.txt` what it gives here: such a step's result is `differs`.
 """
 
+import os
 import re
 import shlex
 import subprocess
@@ -68,11 +69,16 @@ class Cli(Suite):
         given = next((word[3:].replace(";", "\n") + "\n" for word in shape if word.startswith("in=")), "")
         try:
             done = subprocess.run([self.tools / f"{words[0]}.sh", *words[1:]], input=given, capture_output=True, text=True,
-                                  timeout=STEP_SECONDS)
+                                  timeout=STEP_SECONDS, env={**os.environ, "KAFKA_OPTS": class_archive(lab.work / f"{words[0]}.jsa")})
             code, said = done.returncode, done.stdout + told_in_errors(done.stderr)
         except subprocess.TimeoutExpired:
             code, said = 124, ""
         return shaped(code, said, address, shape)
+
+
+def class_archive(file):
+    """Options of a JVM: the first run of a tool leaves the classes that it has loaded, with which later ones start in a third of the time."""
+    return f"-Xlog:disable -XX:{'SharedArchiveFile' if file.exists() else 'ArchiveClassesAtExit'}={file}"
 
 
 def told(name):
