@@ -86,10 +86,15 @@ def account_lines(short):
         return
     accounts = dict(re.findall(r"^## (\S+)\n+(.*?)\s*(?=^## |\Z)", ACCOUNTS.read_text(), re.M | re.S))
     yield from ("## What bounds those that fall short", "")
-    for names in unique(row.case.name for row in short):
-        known = [account for name, account in accounts.items() if re.fullmatch(name, names)]
-        figures = unique(f"{row.bar.title} ({row.durability})" for row in short if row.case.name == names)
-        yield from (f"**{names}** — {'; '.join(figures)}. {' '.join(known) or 'No account yet.'}", "")
+    # The first heading that fits; cases that share an account are told together.
+    told = {}
+    for row in short:
+        account = next((text for name, text in accounts.items() if re.fullmatch(name, row.case.name)), "No account yet.")
+        told.setdefault(account, []).append(row)
+    for account, rows in told.items():
+        names = unique(row.case.name for row in rows)
+        figures = unique(f"{row.bar.title} ({row.durability})" for row in rows)
+        yield from (f"**{', '.join(names)}**: {'; '.join(figures)}.", "", account, "")
 
 
 def unique(values):
