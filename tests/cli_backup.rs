@@ -163,10 +163,9 @@ fn large() -> Golden {
     for segment in 1..=12 {
         let path = golden.directory("plain-0").join(format!("{:020}.log", segment * 1_000));
         let mut file = fs::File::create(path).expect("a file");
-        for _ in 0..10 {
-            let words = (0..131_072).flat_map(|_| random.next_u64().to_le_bytes());
-            file.write_all(&words.collect::<Vec<u8>>()).expect("room");
-        }
+        let mut noise = vec![[0; 8]; (10 << 20) / 8];
+        noise.fill_with(|| random.next_u64().to_le_bytes());
+        file.write_all(noise.as_flattened()).expect("room");
     }
     golden
 }
