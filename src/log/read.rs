@@ -77,20 +77,6 @@ impl LogView {
         Ok(Slice::default())
     }
 
-    /// Bytes from `from` to `end`, counting no further than `enough`; without I/O, so an estimate for older segments: a
-    /// reader there has enough to read.
-    pub fn bytes_between(&self, from: Offset, end: Offset, enough: usize) -> usize {
-        let end = end.min(self.log_end);
-        if from >= end {
-            return 0;
-        }
-        if from < self.segments.active.base {
-            return enough;
-        }
-        let bytes = self.position_estimate(end).saturating_sub(self.position_estimate(from));
-        usize::try_from(bytes).unwrap_or(usize::MAX).clamp(1, enough.max(1))
-    }
-
     /// A reader that goes through many segments leaves no descriptors behind: those of the segment before the one it reads
     /// are closed. Another reader there opens them again.
     fn close_before(&self, number: usize, access: Access) -> io::Result<()> {
@@ -157,16 +143,6 @@ impl LogView {
         }
         let holder = segment.find(end, segment_end, access)?;
         Ok(holder.map_or(segment_end, |start| start.position))
-    }
-
-    /// Position of `offset` in the active segment as far as memory knows it.
-    fn position_estimate(&self, offset: Offset) -> u64 {
-        if offset >= self.log_end {
-            return self.active_end;
-        }
-        let exact = self.find_in_tail(offset).map(|start| start.position);
-        let floor = || self.segments.active.index.offset_floor_in_memory(offset);
-        exact.or_else(|| floor().map(|entry| u64::from(entry.position))).unwrap_or(0)
     }
 }
 

@@ -37,7 +37,6 @@ fn what_is_appended_is_read_from_memory_and_from_the_file() {
         assert_eq!(first.header().unwrap().base_offset, Offset::new(from));
         assert_eq!(first.leader_epoch(), EPOCH);
         assert_eq!(tail, read_all(view, Offset::new(from)));
-        assert_eq!(view.bytes_between(Offset::new(from), view.log_end, usize::MAX), tail.len());
     }
     assert_eq!(view.size_bytes(), read_tail(view, 0).len() as u64);
 }
