@@ -20,6 +20,8 @@ const RESERVE_BYTES_MIN: u64 = 64 << 10;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
 /// Index entries are written when so many wait; with the default interval that is every 4 MiB of log.
 const UNSAVED_ENTRIES_MAX: usize = 1024;
+/// Index entries leave memory when so many are there, in 96 KiB; those of a whole segment of 1 GiB would take 6 MiB for each partition.
+const ENTRIES_IN_MEMORY_MAX: usize = 3 * UNSAVED_ENTRIES_MAX;
 
 /// The active segment; belongs to the appender.
 #[derive(Debug)]
@@ -285,6 +287,20 @@ impl ActiveSegment {
         times.write_all_at(&index.encode_times_from(self.saved.times), at as u64)?;
         self.saved = counts;
         Ok([offsets, times])
+    }
+
+    /// Where many index entries are in memory and all of them are saved, goes on with a [`Segment`] that finds them in the files, as
+    /// after a start. True if so: readers are to be shown it.
+    pub(super) fn forget_saved_entries(&mut self) -> bool {
+        let old = &self.segment;
+        if old.index.len_in_memory() < ENTRIES_IN_MEMORY_MAX || old.index.counts() != self.saved {
+            return false;
+        }
+        let index = Arc::new(SegmentIndex::new(old.base, self.saved));
+        let new = Segment::new(old.base, Arc::clone(&old.files), index, old.sealed_len);
+        new.inherit_aborted(old);
+        self.segment = Arc::new(new);
+        true
     }
 
     /// Index entries that are not in the files yet.

@@ -253,6 +253,10 @@ impl Log {
         if self.active.has_many_unsaved_entries() {
             // They are written again, with the rest, when the segment is sealed; a failure shows there.
             let _ = self.active.save_index();
+            if self.active.forget_saved_entries() {
+                let (sealed, active) = (self.segments.sealed.clone(), &self.active.segment);
+                self.segments = Arc::new(SegmentList::new(sealed, Arc::clone(active)));
+            }
         }
         self.publish();
     }

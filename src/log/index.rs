@@ -1,7 +1,8 @@
 //! The sparse indexes of one segment: offset to file position, and time to offset.
 //!
 //! Entries lie on disk, those that were there when the segment was opened, followed by entries in memory, those added
-//! since. The appender adds (one thread at a time), readers search at any time. A sealed segment has none in memory.
+//! since. The appender adds (one thread at a time), readers search at any time. A sealed segment has none in memory,
+//! and the active one gets a new index whenever it has many there.
 
 use std::io;
 use std::sync::Arc;
@@ -44,6 +45,11 @@ impl SegmentIndex {
             offsets: self.on_disk.offsets + self.offsets.len(),
             times: self.on_disk.times + self.times.len() / 2,
         }
+    }
+
+    /// Offset entries in memory; there are no more time entries, but for closing ones.
+    pub(super) fn len_in_memory(&self) -> usize {
+        self.offsets.len()
     }
 
     pub(super) fn push_offset(&self, entry: OffsetEntry) {

@@ -1,10 +1,11 @@
 //! Appending to a log, reading it back, closing and opening it again.
 
 use highwater::config::TopicSettings;
-use highwater::log::{AppendError, Log, LogView, OpenLog, ReadError, StartMode};
+use highwater::log::{AppendError, Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
 use highwater::types::{LeaderEpoch, Offset, Timestamp};
 use tempfile::TempDir;
 
+use crate::allocator::held_by;
 use crate::support::batches::{Sender, batch, checked, marker, one};
 use crate::support::logs::{NOW, bytes_of, env, limit, next_offset, open, open_args, read_all};
 
@@ -302,6 +303,34 @@ fn a_log_that_nobody_reads_keeps_no_tail_until_somebody_does() {
         [&offset.to_be_bytes(), &large[8..12], &EPOCH.get().to_be_bytes(), &large[16..]].concat()
     };
     assert!(read_all(log.view(), Offset::ZERO) == (0..80).flat_map(stored).collect::<Vec<_>>());
+}
+
+#[test]
+fn memory_does_not_grow_with_the_active_segment_and_all_of_it_is_found() {
+    const BATCHES: i64 = 20_000;
+    let directory = TempDir::new().unwrap();
+    let settings = TopicSettings { index_interval_bytes: 1, ..TopicSettings::default() };
+    let args = open_args(&env(), &directory.path().join("t-0"), settings);
+    let mut log = open(&args);
+    let sender = Sender { id: 7, epoch: 0, sequence: 0, transactional: true };
+    for bytes in [batch(&[(b"aborted", 0)], Some(sender)), marker(7, 0, false, 1)] {
+        log.append(&checked(&bytes), EPOCH, NOW).unwrap();
+    }
+    let ((), held) = held_by(|| {
+        for time in 2..BATCHES {
+            log.append(&checked(&one(10, time)), EPOCH, NOW).unwrap();
+        }
+        args.tail_pool.trim();
+    });
+    assert!(held < 128 << 10, "{held} bytes");
+    let view = log.view();
+    for at in (2..BATCHES).step_by(7) {
+        let read = view.read_files(Offset::new(at), limit(view.log_end, 1)).unwrap();
+        assert_eq!(next_offset(&bytes_of(&read)), Offset::new(at + 1));
+        let found = view.offset_at(TimeQuery::At(Timestamp::new(at)), view.log_end).unwrap();
+        assert_eq!(found.map(|found| found.offset), Some(Offset::new(at)));
+    }
+    assert_eq!(view.aborted_between(Offset::ZERO, view.log_end).unwrap().len(), 1);
 }
 
 #[test]

@@ -7,6 +7,8 @@
     reason = "a test may panic, and plays the machine and the operator"
 )]
 
+#[path = "../fuzz/allocator.rs"]
+mod allocator;
 #[path = "../support/mod.rs"]
 mod support;
 
