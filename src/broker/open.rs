@@ -19,7 +19,7 @@ use super::moves::{Move, MoveTools, Moves};
 use super::partition::Partition;
 use super::producer_ids::ProducerIds;
 use super::recovering::Recovering;
-use super::registry::{FailedDirectory, NewRegistry, PartitionRegistry};
+use super::registry::{FailedDirectory, NewRegistry, PartitionRegistry, Placement};
 use super::transactions;
 use super::{ADMIN_TURNS, Broker};
 use crate::config::{BrokerSettings, Layers};
@@ -70,15 +70,7 @@ impl Broker {
         let FoundPartitions { placement, moves: found_moves } =
             start_directories(&mut args, &image, &agenda)?;
         let in_force = Arc::new(SettingsInForce::new(Arc::clone(&args.settings), &image));
-        let partitions = PartitionRegistry::new(NewRegistry {
-            metadata: Arc::clone(&args.metadata),
-            placement,
-            agenda: Arc::clone(&agenda),
-            tail_pool: TailPool::new(Arc::clone(&args.budget)),
-            settings: Arc::clone(&args.settings),
-            in_force: Arc::clone(&in_force),
-            budget: Arc::clone(&args.budget),
-        });
+        let partitions = new_registry(&args, placement, &agenda, &in_force);
         let coordinator_memory = StateMemory::new(Arc::clone(&args.budget));
         let producer_ids = ProducerIds::new(Arc::clone(&args.metadata));
         let tools =
@@ -209,6 +201,23 @@ impl Broker {
             Recovering::start(self, directory, threads);
         }
     }
+}
+
+fn new_registry(
+    args: &OpenBroker,
+    placement: Placement,
+    agenda: &Arc<Agenda>,
+    in_force: &Arc<SettingsInForce>,
+) -> Arc<PartitionRegistry> {
+    PartitionRegistry::new(NewRegistry {
+        metadata: Arc::clone(&args.metadata),
+        placement,
+        agenda: Arc::clone(agenda),
+        tail_pool: TailPool::new(Arc::clone(&args.budget)),
+        settings: Arc::clone(&args.settings),
+        in_force: Arc::clone(in_force),
+        budget: Arc::clone(&args.budget),
+    })
 }
 
 fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coordinator<Groups>> {
