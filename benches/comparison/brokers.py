@@ -18,9 +18,7 @@ JAVA = ["java", "-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMi
 SETTINGS = ["log.segment.delete.delay.ms=0", "group.initial.rebalance.delay.ms=0", "num.partitions=1"]
 KAFKA_SETTINGS = ["offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
                   "transaction.state.log.min.isr=1", "share.coordinator.state.topic.replication.factor=1",
-                  "share.coordinator.state.topic.min.isr=1",
-                  # It is held by SIGSTOP while the other broker is measured, and must not fence itself afterwards.
-                  "broker.session.timeout.ms=3600000"]
+                  "share.coordinator.state.topic.min.isr=1"]
 
 
 class LoadFailed(Exception):
@@ -62,6 +60,7 @@ class Broker:
     """A broker on a directory; `work` gets a new one each time that it is made new."""
 
     warm_seconds = 0.5
+    to_be_held = ()  # more arguments for one that is stopped by SIGSTOP while the other is measured
 
     def __init__(self, durability, work):
         self.durability = durability
@@ -80,7 +79,8 @@ class Broker:
 
     def start(self, load):
         log = open(self.place / "log", "ab")
-        self.process = subprocess.Popen(self.command(), stdout=log, stderr=log, cwd=self.place, env=self.environment())
+        self.process = subprocess.Popen([*self.command(), *self.to_be_held], stdout=log, stderr=log, cwd=self.place,
+                                        env=self.environment())
         limit = time.monotonic() + START_SECONDS
         while not self.answers(load):
             if self.process.poll() is not None or time.monotonic() > limit:
@@ -137,6 +137,8 @@ class Kafka(Broker):
 
     name = "kafka"
     warm_seconds = WARM_SECONDS
+    # It must not fence itself afterwards. Not for one that is killed: its next life may not register before that time is over.
+    to_be_held = ("--override", "broker.session.timeout.ms=3600000")
 
     def __init__(self, durability, work):
         super().__init__(durability, work)

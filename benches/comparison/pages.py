@@ -53,7 +53,8 @@ def page(results, rows):
         "([examples/load](../examples/load/main.rs)), on one machine that client and broker share. `os`: both answer from the page "
         "cache. `fsync`: both sync before they answer (Kafka with `log.flush.interval.messages=1`). Figures are medians of the rounds. "
         "Each round gives one ratio: their median, least and greatest. Below 1 is less than the other broker, which is good but for "
-        "records and GB a second.", "",
+        "records and GB a second. Each has its defaults: Kafka receive buffers of 100 KiB, Highwater those of the system, as when it is "
+        "started without a properties file; with 100 KiB, large uncompressed requests cost it up to 30 % more.", "",
         *machine_lines(results), "",
         *loud_lines(results),
         "![Ratios on a logarithmic scale](benchmarks.svg)", "",
