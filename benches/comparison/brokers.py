@@ -94,6 +94,14 @@ class Broker:
         except LoadFailed:
             return False
 
+    def last_words(self):
+        """How it has ended by itself, to be put behind an error; nothing if it has not."""
+        code = self.process.poll() if self.process else None
+        if code is None:
+            return ""
+        how = f"by {signal.Signals(-code).name}" if code < 0 else f"with {code}"
+        return f"; the broker has ended {how}: {(self.place / 'log').read_text()[-500:]}"
+
     def running(self):
         return "--broker", self.address, "--pid", self.process.pid
 

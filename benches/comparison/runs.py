@@ -62,7 +62,7 @@ class Runner:
                 try:
                     figures = measure(case, broker)
                 except LoadFailed as error:
-                    figures = {"failed": str(error)}
+                    figures = {"failed": f"{error}{broker.last_words()}"}
                 runs.brokers.setdefault(broker.name, []).append(figures)
                 cores = others.cores()
                 runs.others_cores = max(runs.others_cores, round(cores, 3))
