@@ -10,7 +10,7 @@ use crate::report::Report;
 use crate::wire::{Connection, accept, produce_error};
 
 const TOPICS: i32 = 10;
-const SERVED_WITHIN: Duration = Duration::from_secs(150);
+const SERVED_WITHIN: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(clap::Args)]
