@@ -77,7 +77,7 @@ def page(results, rows):
 def loud_lines(results):
     loud = [f"{case.name} ({runs.others_cores:.2f})" for case, durability, runs in results.ordered() if runs.is_loud]
     if loud:
-        yield (f"**Loud**: other processes took more than {LOUD_CORES:g} of a core while these were measured, and their latencies say "
+        yield (f"**Loud**: other processes or the hypervisor took more than {LOUD_CORES:g} of a core while these were measured, and their latencies say "
                f"little: {', '.join(loud)}. `benches/compare --write --left` measures them again.")
         yield ""
 
