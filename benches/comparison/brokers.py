@@ -10,7 +10,8 @@ from harness.tools import ROOT, TARGET, free_port, highwater_binary, kafka_libra
 
 START_SECONDS = 180
 LOAD_SECONDS = 900
-WARM_SECONDS = 10
+# After 10 s a JVM on a slow machine still took five times the CPU time that it takes later.
+WARM_SECONDS = 45
 # What is shipped with Kafka, with a heap of fixed size.
 JAVA = ["java", "-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
         "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"]
