@@ -1,6 +1,6 @@
 //! The process: arguments, logging, runtime, signals, exit code.
 //!
-//! Exit codes: 0 after a stop that was asked for, 1 if something failed while starting or running, 2 if the command line or
+//! Exit codes: 0 after a stop that was asked for, 1 if something failed while starting, running or stopping, 2 if the command line or
 //! the configuration is wrong.
 
 use std::io::{self, Write};
@@ -136,9 +136,15 @@ async fn serve(env: &Env, settings: BrokerSettings) -> Result<ExitCode, Failure>
 }
 
 async fn stop(running: Running, signals: &mut Signals) -> Result<(), Failure> {
+    let mut online = running.broker().partitions.directories().to_vec();
+    online.retain(|directory| !directory.is_offline());
     tokio::select! {
         stopped = running.stop() => {
             stopped.map_err(|e| Failure::new(1, e))?;
+            if let Some(failed) = online.iter().find(|directory| directory.is_offline()) {
+                let path = failed.path().display();
+                return Err(Failure::new(1, format!("{path} failed during the stop: the next start recovers it")));
+            }
             tracing::info!("stopped");
             Ok(())
         }

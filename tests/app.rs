@@ -195,6 +195,45 @@ fn connections_leave_descriptors_to_the_logs() {
 }
 
 #[test]
+fn more_partitions_and_segments_than_descriptors_are_recovered_and_stopped_cleanly() {
+    let directory = DataDirectories::one();
+    let mut process = Process::start(directory.path(), &[]);
+    let ask = |process: &Process, words: &str, input: &str| {
+        let words = format!("{words} --broker {}", process.address());
+        commanded(&words.split(' ').collect::<Vec<_>>(), input)
+    };
+    ask(&process, "topic create wide --partitions 70", "");
+    ask(&process, "topic create long --partitions 1 --config segment.ms=1", "");
+    for number in 0..70 {
+        ask(&process, &format!("produce wide --partition {number}"), "a\n");
+        ask(&process, "produce long", "a\n");
+    }
+    process.signal(libc::SIGKILL);
+    process.wait();
+    let mut process = Process::start_with_descriptors(directory.path(), 80);
+    for topic in ["long", "wide"] {
+        // Asks every partition for its end.
+        ask(&process, &format!("topic describe {topic}"), "");
+    }
+    process.signal(libc::SIGTERM);
+    assert_eq!(process.wait(), Some(0));
+    assert!(has_clean_mark(directory.path()));
+}
+
+#[test]
+fn a_stop_that_fails_ends_with_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut process = Process::start(directory.path(), &[]);
+    let address = process.address().to_string();
+    commanded(&["topic", "create", "t", "--broker", &address], "");
+    commanded(&["produce", "t", "--broker", &address], "a\n");
+    std::fs::create_dir(directory.path().join("t-0/00000000000000000001.snapshot")).unwrap();
+    process.signal(libc::SIGTERM);
+    assert_eq!(process.wait(), Some(1));
+    assert!(!has_clean_mark(directory.path()));
+}
+
+#[test]
 fn a_killed_broker_starts_again_and_serves() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);

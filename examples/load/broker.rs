@@ -134,6 +134,14 @@ impl Target {
             }
             std::thread::sleep(Duration::from_micros(500));
         }
+        // A JVM tells of the signal even when all went well.
+        let ended = process.wait()?;
+        if matches!(how, Stop::Clean)
+            && !ended.success()
+            && ended.code() != Some(128 + libc::SIGTERM)
+        {
+            return Err(io::Error::other(format!("no clean stop: {ended}")));
+        }
         Ok(began.elapsed())
     }
 

@@ -16,7 +16,7 @@ use super::partition::Partition;
 use crate::env::{self, is_no_room};
 use crate::log::Deleted;
 
-/// Longest time between two passes that forget idle producers, close the files that readers of idle logs have opened, and give
+/// Longest time between two passes that forget idle producers, close what is still open of idle logs, and give
 /// what was freed back (Kafka's `producer.id.expiration.check.interval.ms`).
 const EXPIRY_INTERVAL_MS_MAX: i64 = 600_000;
 /// Shortest one, whatever `producer.id.expiration.ms` says.
@@ -230,7 +230,7 @@ impl Broker {
             let mut appender = partition.lock();
             appender.log.expire_producers(now, idle_ms);
             if appender.rests() {
-                // Readers may have opened files since.
+                // Retention, the cleaner and coordinators may have opened files since.
                 appender.log.rest();
                 partition.publish(&appender);
             }

@@ -228,7 +228,9 @@ fn search(
 ) -> Result<ListedOffset, FetchError> {
     let ends = partition.ends();
     let end = ends.visible(isolation);
-    let found = ends.view.offset_at(query, end).map_err(|e| read_failed(partition, e.into()))?;
+    let found = ends.view.offset_at(query, end);
+    partition.files_were_read();
+    let found = found.map_err(|e| read_failed(partition, e.into()))?;
     // A hit that the consumer may not see yet counts as none.
     let found = found.filter(|found| found.offset < end);
     Ok(found.map_or(ListedOffset::NONE, |found| ListedOffset {

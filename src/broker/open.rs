@@ -146,17 +146,21 @@ impl Broker {
         self.transactions.close();
         self.cleaner.close();
         self.moves.close();
-        let partitions = self.partitions.open_partitions();
+        let mut partitions = self.partitions.open_partitions();
         for partition in &partitions {
             partition.retire();
-            // In one group, before the logs are closed one by one.
-            partition.queue_sync();
+            // In one group, before the logs are closed one by one. Those that rest may be more than can be open at once.
+            if !partition.lock().rests() {
+                partition.queue_sync();
+            }
             // Closing moves the recovery point.
             partition.directory().mark_changed();
         }
         for directory in self.partitions.directories() {
             directory.sync_queues().close();
         }
+        // The last are closed first, and give their descriptors to the others.
+        partitions.sort_by_cached_key(|partition| !partition.lock().rests());
         let closed = close_logs(partitions);
         for directory in self.partitions.directories() {
             self.checkpoint(directory);

@@ -68,6 +68,8 @@ pub struct Partition {
     retired: AtomicBool,
     /// Its files cannot be written to, though others on that disk can.
     broken: AtomicBool,
+    /// A reader may have opened files since the last look of housekeeping.
+    was_read: AtomicBool,
     cleaning: CleaningState,
     sync_waits: Mutex<Vec<(Offset, Arc<SyncWait>)>>,
 }
@@ -191,6 +193,7 @@ impl Partition {
             sync_lane,
             queued: AtomicBool::new(false),
             retired: AtomicBool::new(false),
+            was_read: AtomicBool::new(false),
             broken: AtomicBool::new(false),
             cleaning: CleaningState::new(cleaned_to),
             sync_waits: Mutex::new(Vec::new()),

@@ -203,6 +203,8 @@ impl Log {
 
         let mut sealed = self.segments.sealed.clone();
         sealed.push(Arc::new(self.active.sealed()));
+        // They stay open in `finished` until they are synced.
+        self.active.segment.files.close();
         self.segments = Arc::new(SegmentList::new(sealed, next));
         self.active = active;
         self.tail.clear();

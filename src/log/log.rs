@@ -134,14 +134,16 @@ impl Log {
     /// Takes what must be synced to make everything up to the log end durable; `None` if nothing was written since the
     /// last call. Does not block.
     pub fn take_sync_work(&mut self) -> Option<SyncWork> {
-        let Unsynced { active, mut files, mut directories } = std::mem::take(&mut self.unsynced);
+        // One that rests must be opened again. If it cannot be, nothing may count as synced.
+        let log =
+            if self.unsynced.active { Some(Arc::clone(self.active.log().ok()?)) } else { None };
+        let Unsynced { mut files, mut directories, .. } = std::mem::take(&mut self.unsynced);
         if let Some(aborted) = self.active.aborted.take_unsynced() {
             files.push(aborted.file);
             directories.extend(aborted.is_new.then(|| self.directory.to_path_buf()));
         }
-        if active && let Ok(log) = self.active.log() {
-            files.push(Arc::clone(log));
-        }
+        files.extend(log);
+        directories.dedup();
         if files.is_empty() && directories.is_empty() {
             return None;
         }
@@ -152,6 +154,16 @@ impl Log {
     pub fn synced(&mut self, work: &SyncWork) {
         self.recovery_point = self.recovery_point.max(work.end.min(self.log_end));
         self.settled = self.settled.max(work.sealed_to);
+    }
+
+    /// Syncs all that was written, on this thread. Blocks; a failure is final.
+    pub fn sync(&mut self) -> io::Result<()> {
+        let Some(work) = self.take_sync_work() else { return Ok(()) };
+        work.files.iter().for_each(|file| file.begin_sync());
+        work.files.iter().try_for_each(|file| file.sync())?;
+        work.directories.iter().try_for_each(|path| self.env.files.sync_dir(path))?;
+        self.synced(&work);
+        Ok(())
     }
 
     /// First offset not known to be durable.
@@ -237,9 +249,7 @@ impl Log {
     /// Reads then come from files, which are opened again. True if nothing is held any more. Costs a few system calls.
     pub fn rest(&mut self) -> bool {
         self.tail.give_back();
-        for segment in &self.segments.sealed {
-            segment.files.close();
-        }
+        self.view.close_files();
         // Before that a sync must see the descriptor that was written through; nobody waits for one where the system is left to
         // write when it likes.
         let is_settled =
@@ -251,7 +261,8 @@ impl Log {
         is_settled
     }
 
-    /// Closing index entry, producer snapshot at the end, everything synced. Blocks. Reads go on, and so may appends.
+    /// Closing index entry, producer snapshot at the end, everything synced, no file left open. Blocks. Reads go on, and so may
+    /// appends.
     pub fn close(&mut self) -> io::Result<()> {
         if let Some(failure) = &self.failure {
             return Err(failure.to_error());
@@ -266,17 +277,11 @@ impl Log {
         if self.epochs != self.saved_epochs {
             self.save_epochs()?;
         }
-        if let Some(work) = self.take_sync_work() {
-            for file in &work.files {
-                file.sync()?;
-            }
-            for directory in &work.directories {
-                self.env.files.sync_dir(directory)?;
-            }
-        }
+        self.sync()?;
         self.recovery_point = self.log_end;
         self.settled = self.active_base();
-        Ok(())
+        self.view.close_files();
+        self.active.rest()
     }
 
     /// In a log with transactions a closed segment has its transaction index, so that a lost one shows (see `lost`).

@@ -42,6 +42,8 @@ impl Recovery<'_> {
             } else {
                 put_empty_index(&found.segment, &self.directory, &mut self.unsynced)?;
             }
+            found.segment.files.close();
+            self.sync_if_many_are_open()?;
         }
         Ok(())
     }

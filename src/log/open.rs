@@ -12,7 +12,7 @@ use super::index::{EntryCounts, SegmentIndex};
 use super::log::{Log, Unsynced};
 use super::partition_directory::PartitionDirectory;
 use super::progress::{RecoveryProgress, Unwatched};
-use super::recovery::{Loaded, Recovery};
+use super::recovery::{Loaded, Recovery, SyncFailed};
 use super::segment::{Segment, SegmentFiles, SegmentList};
 use super::sweep;
 use super::tail::TailWriter;
@@ -82,6 +82,14 @@ pub enum OpenError {
         /// What the system said.
         source: io::Error,
     },
+    /// What recovery wrote could not be synced. That is final for the whole disk.
+    #[error("syncing the recovered log in {} failed: {source}", .directory.display())]
+    Sync {
+        /// Where.
+        directory: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
     /// A file that must be valid is not.
     #[error("{} is damaged: {reason}", .file.display())]
     Damaged {
@@ -118,7 +126,10 @@ impl Log {
 
         let listed = (Arc::clone(&directory), names);
         let mut recovery = Recovery::new(&args, listed, &saved_epochs, progress);
-        let loaded = recovery.run().map_err(failed)?;
+        let loaded = recovery.run().map_err(|error| match error.downcast() {
+            Ok(SyncFailed(source)) => OpenError::Sync { directory: args.directory.clone(), source },
+            Err(error) => failed(error),
+        })?;
         let log_end = loaded.log_end;
         let unsynced = recovery.take_unsynced();
         // The epoch that a new log was made with begins where nothing is yet.

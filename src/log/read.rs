@@ -49,6 +49,13 @@ impl LogView {
         }
     }
 
+    /// Lets go of the files that readers have opened; the next one opens them again. Blocks.
+    pub fn close_files(&self) {
+        for segment in self.segments.sealed.iter().chain([&self.segments.active]) {
+            segment.files.close();
+        }
+    }
+
     fn read_with(
         &self,
         access: Access,

@@ -29,6 +29,20 @@ use super::tail_check::{TailCheck, check_tail};
 use crate::env::{Env, is_no_room};
 use crate::types::Offset;
 
+/// Rebuilt files that are kept open for the sync at the end; with more they are synced on the way.
+const UNSYNCED_FILES_MAX: usize = 16;
+
+/// A sync on the way has failed, which says more than that this log cannot be opened: the disk is not to be trusted again.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(super) struct SyncFailed(pub(super) io::Error);
+
+impl SyncFailed {
+    fn wrap(error: io::Error) -> io::Error {
+        io::Error::other(Self(error))
+    }
+}
+
 /// The state of a log that was opened.
 #[derive(Debug)]
 pub(super) struct Loaded {
@@ -114,7 +128,7 @@ impl<'a> Recovery<'a> {
         for segment in &sealed {
             segment.files.close();
         }
-        ended.active.segment.files.close();
+        ended.active.rest()?;
         let Ended { active, log_end, .. } = ended;
         Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at })
     }
@@ -172,8 +186,18 @@ impl<'a> Recovery<'a> {
                 return Ok((sealed, Some(ended)));
             }
             sealed.push(Arc::new(ended.active.sealed()));
+            ended.active.segment.files.close();
+            self.sync_if_many_are_open()?;
         }
         Ok((sealed, None))
+    }
+
+    /// Without a recovery point a log may have more files to rebuild than the process may open.
+    pub(super) fn sync_if_many_are_open(&mut self) -> io::Result<()> {
+        if self.unsynced.files.len() < UNSYNCED_FILES_MAX {
+            return Ok(());
+        }
+        self.unsynced.files.drain(..).try_for_each(|file| file.sync()).map_err(SyncFailed::wrap)
     }
 
     fn tell_what_is_to_be_scanned(&self, found: &[FoundSegment]) {

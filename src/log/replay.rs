@@ -53,6 +53,7 @@ impl Recovery<'_> {
             self.snapshots.load(at, now, self.args.producer_id_expiration_ms)?;
         for (segment, len) in segments {
             from = replay(segment, len, from, at, &mut producers)?.max(from);
+            segment.files.close();
         }
         producers.expire(now, self.args.producer_id_expiration_ms);
         Ok(producers)

@@ -12,6 +12,7 @@ mod support;
 
 mod cleaning;
 mod data;
+mod descriptors;
 mod directories;
 mod directory_moves;
 mod golden_groups;

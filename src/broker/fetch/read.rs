@@ -147,7 +147,11 @@ fn read_open(
     let (Some(limit), None, true) = (limit, fetched.diverging, asked.offset < end) else {
         return Ok(Ok(fetched));
     };
-    match read_records(&ends, asked.offset, limit, depth) {
+    let read = read_records(&ends, asked.offset, limit, depth);
+    if matches!(depth, Depth::Files) {
+        partition.files_were_read();
+    }
+    match read {
         Ok(Some(records)) => fetched.records = records,
         Ok(None) => return Err(NeedsFiles),
         Err(error) => return Ok(Err(read_failed(partition, error))),

@@ -6,9 +6,18 @@ use std::sync::atomic::Ordering;
 use super::{Appender, Partition};
 
 impl Partition {
+    /// A reader has been at the files: what it has opened is closed at the next look.
+    pub fn files_were_read(&self) {
+        self.was_read.store(true, Ordering::Release);
+        self.directory().mark_awake();
+    }
+
     /// Gives back what an idle log holds: the memory of its newest bytes, its descriptors. True if it rests now; else something
     /// was appended since the last call, or is not synced yet. Costs a few system calls.
     pub fn rest_if_idle(&self) -> bool {
+        if self.was_read.swap(false, Ordering::AcqRel) {
+            self.view.load_full().close_files();
+        }
         let mut appender = self.appender.lock();
         if appender.rests {
             return true;

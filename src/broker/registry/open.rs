@@ -1,7 +1,5 @@
 //! Opening a partition's log on first use.
 
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{ClosedPartition, Lookup};
@@ -32,14 +30,6 @@ pub enum OpenPartitionError {
     /// Its files cannot be used.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// Its files could not be synced after recovery.
-    #[error("syncing the recovered log in {} failed: {source}", .directory.display())]
-    Sync {
-        /// Where.
-        directory: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
 }
 
 impl ClosedPartition {
@@ -165,10 +155,16 @@ impl ClosedPartition {
             log_start_checkpoint: found.log_start_checkpoint,
             cleaned_to: found.cleaned_to.unwrap_or(Offset::ZERO),
         };
-        let mut log = Log::open_watched(args, &progress)?;
-        self.look_for_lost_end(directory, log.view().log_end);
         // What recovery kept may be in the page cache alone, and consumers are about to see it.
-        sync_whole(directory, &mut log, &path)?;
+        let opened = Log::open_watched(args, &progress).and_then(|mut log| match log.sync() {
+            Ok(()) => Ok(log),
+            Err(source) => Err(OpenError::Sync { directory: path.clone(), source }),
+        });
+        if let Err(error @ OpenError::Sync { .. }) = &opened {
+            directory.fail(&error.to_string());
+        }
+        let log = opened?;
+        self.look_for_lost_end(directory, log.view().log_end);
         let topic = Arc::clone(&self.topic);
         let directory = Arc::clone(directory);
         let (slot, epoch) = (Arc::clone(&self.slot), self.leader_epoch);
@@ -229,23 +225,3 @@ struct Found {
 
 /// Where a partition lies, and the partition if its files are in order.
 type Opened = (Arc<DataDirectory>, Result<Arc<Partition>, OpenPartitionError>);
-
-fn sync_whole(
-    directory: &DataDirectory,
-    log: &mut Log,
-    path: &Path,
-) -> Result<(), OpenPartitionError> {
-    let Some(work) = log.take_sync_work() else { return Ok(()) };
-    let files = directory.env().files.as_ref();
-    let synced = work
-        .files
-        .iter()
-        .try_for_each(|file| file.sync())
-        .and_then(|()| work.directories.iter().try_for_each(|path| files.sync_dir(path)));
-    if let Err(source) = synced {
-        directory.fail(&format!("syncing {} failed: {source}", path.display()));
-        return Err(OpenPartitionError::Sync { directory: path.to_owned(), source });
-    }
-    log.synced(&work);
-    Ok(())
-}

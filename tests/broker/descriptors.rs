@@ -1,0 +1,123 @@
+//! Open files grow with the partitions that are in use now: not with all that there are, and not with their segments.
+
+use std::time::Instant;
+
+use highwater::broker::{Acks, OffsetQuery};
+use highwater::env::ManualClock;
+use highwater::types::Offset;
+
+use crate::support::batches::batch;
+use crate::support::broker::{LONG, Life, Node, now, only};
+
+const DURABILITIES: [&str; 2] = ["fsync", "os"];
+const PARTITIONS: i32 = 30;
+/// Between two looks for idle logs.
+const REST_MS: i64 = 10_000;
+
+/// Open files of the topic `t`, as the system tells.
+fn open_files(node: &Node) -> usize {
+    let open = std::fs::read_dir("/proc/self/fd").unwrap().filter_map(Result::ok);
+    let files = open.filter_map(|entry| std::fs::read_link(entry.path()).ok());
+    let topic = node.path().join("t-").to_str().unwrap().to_owned();
+    files.filter(|file| file.to_string_lossy().starts_with(&topic)).count()
+}
+
+async fn send(life: &Life, partition: i32) -> Offset {
+    let records = batch(&[(&[b'v'; 100], now())], None);
+    life.send("t", partition, Acks::All, &records).await.expect("acknowledged").base_offset
+}
+
+async fn with_a_record_in_each(node: &Node, durability: &str) -> Life {
+    let life = node.start();
+    life.create("t", PARTITIONS as usize, &[("highwater.durability", durability)]);
+    for partition in 0..PARTITIONS {
+        send(&life, partition).await;
+    }
+    life
+}
+
+/// The look runs here or in the background, whoever sees first that it is due.
+fn look(life: &Life, clock: &ManualClock) {
+    clock.advance_ms(REST_MS);
+    life.broker.run_due_jobs();
+}
+
+/// Another thread may be about to close them.
+fn await_open_files(node: &Node, count: usize) {
+    let began = Instant::now();
+    while open_files(node) != count {
+        assert!(began.elapsed() < LONG / 20, "{} files are open", open_files(node));
+        std::thread::yield_now();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_nobody_writes_to_holds_no_descriptor_and_no_tail() {
+    for durability in DURABILITIES {
+        let (node, clock) = Node::in_frozen_time();
+        let life = with_a_record_in_each(&node, durability).await;
+        assert_eq!(open_files(&node), PARTITIONS as usize, "those just written to");
+        let tails = life.broker.partitions.tail_bytes();
+        assert!(tails <= 2_048 * PARTITIONS as usize, "{tails} bytes for a record in each");
+        while open_files(&node) > 0 || life.broker.partitions.tail_bytes() > 0 {
+            look(&life, &clock);
+        }
+        assert_eq!(life.values("t", 3, 0).await.len(), 1, "it is read from its file");
+        assert_eq!(send(&life, 3).await, Offset::new(1), "and goes on where it was");
+        life.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_keeps_no_descriptor_of_the_logs_that_it_has_closed() {
+    for durability in DURABILITIES {
+        let node = Node::new();
+        let life = with_a_record_in_each(&node, durability).await;
+        tokio::task::block_in_place(|| life.broker.close());
+        assert_eq!(open_files(&node), 0);
+        life.crash().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovered_log_holds_no_descriptor() {
+    let (node, _clock) = Node::in_frozen_time();
+    with_a_record_in_each(&node, "fsync").await.crash().await;
+    let life = node.start();
+    while life.broker.metrics.recovery_logs_left.get() > 0 {
+        tokio::task::yield_now().await;
+    }
+    await_open_files(&node, 0);
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_readers_have_opened_is_closed_at_the_next_look() {
+    let (node, clock) = Node::in_frozen_time();
+    with_a_record_in_each(&node, "fsync").await.stop().await;
+    let life = node.start();
+    only(life.list("t", OffsetQuery::MaxTimestamp).finish().await).unwrap();
+    for partition in 1..PARTITIONS {
+        assert_eq!(life.values("t", partition, 0).await.len(), 1);
+    }
+    assert!(open_files(&node) >= PARTITIONS as usize);
+    look(&life, &clock);
+    await_open_files(&node, 0);
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_never_idle_holds_no_descriptor_of_its_sealed_segments() {
+    for durability in DURABILITIES {
+        let (node, _clock) = Node::in_frozen_time();
+        let life = node.start();
+        life.create("t", 1, &[("highwater.durability", durability), ("segment.ms", "1")]);
+        for step in 0..20 {
+            let records = batch(&[(b"v", now() + 10 * step)], None);
+            life.send("t", 0, Acks::All, &records).await.expect("acknowledged");
+        }
+        assert!(node.path().join("t-0/00000000000000000019.log").exists());
+        await_open_files(&node, 1);
+        life.stop().await;
+    }
+}
