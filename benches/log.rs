@@ -103,7 +103,7 @@ fn append(criterion: &mut Criterion) {
 
 fn trim(log: &mut Log, now: Timestamp) {
     log.apply_retention(now, log.view().log_end).expect("the disk works");
-    log.remove_deleted(Timestamp::new(i64::MAX)).expect("the disk works");
+    log.take_removal(Timestamp::new(i64::MAX)).run().expect("the disk works");
     drop(log.take_sync_work());
 }
 

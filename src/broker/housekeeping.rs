@@ -200,7 +200,8 @@ impl Broker {
 
     fn remove_deleted_files(&self, partition: &Arc<Partition>) {
         let now = self.env.clock.wall();
-        match partition.lock().log.remove_deleted(now) {
+        let mut removal = partition.lock().log.take_removal(now);
+        match removal.run() {
             Ok(None) => {}
             Ok(Some(next)) => {
                 let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
@@ -208,6 +209,7 @@ impl Broker {
             }
             Err(error) => {
                 tracing::error!(partition = %partition.name(), %error, "deleted segments could not be removed");
+                partition.lock().log.put_back(removal);
             }
         }
     }

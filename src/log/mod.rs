@@ -69,7 +69,7 @@ pub use log::{ActiveProducer, Log, SyncWork};
 pub use marker::build_marker;
 pub use open::{LogStartCheckpoint, OpenError, OpenLog, StartMode};
 pub use progress::RecoveryProgress;
-pub use retention::Deleted;
+pub use retention::{Deleted, Removal};
 pub use slice::{Part, Slice};
 pub use tail_pool::TailPool;
 pub use view::{

@@ -7,10 +7,31 @@ use std::sync::Arc;
 use super::log::Log;
 use super::segment::{FileKind, Segment, SegmentFilesRef, SegmentList, Suffix};
 use crate::config::TopicSettings;
+use crate::env::FileSystem;
 use crate::types::{Offset, Timestamp};
 
 /// After so long files that are due are looked at again, if somebody read them.
 const LOOK_AGAIN_MS: i64 = 100;
+
+/// Files whose time has come. They are removed without the appender's lock: a file system may take a second to free a GiB.
+#[derive(Debug)]
+#[must_use = "nothing is removed before it runs"]
+pub struct Removal {
+    files: Arc<dyn FileSystem>,
+    going: Vec<WaitingFiles>,
+    next: Option<Timestamp>,
+}
+
+impl Removal {
+    /// Removes them; when to look for the next ones that wait. Blocks. After an error it is for [`Log::put_back`].
+    pub fn run(&mut self) -> io::Result<Option<Timestamp>> {
+        while let Some(last) = self.going.last() {
+            last.paths.iter().try_for_each(|path| self.files.remove_if_there(path))?;
+            self.going.pop();
+        }
+        Ok(self.next)
+    }
+}
 
 /// Renamed files of a segment that are still there for readers with an old view.
 #[derive(Debug)]
@@ -138,23 +159,19 @@ impl Log {
         ends.take_while(|end| *end <= self.settled).count()
     }
 
-    /// Removes files renamed to `.deleted` at least `file.delete.delay.ms` ago that nobody reads any more; when to look for the
-    /// next ones that wait. Blocks.
-    pub fn remove_deleted(&mut self, now: Timestamp) -> io::Result<Option<Timestamp>> {
-        let waiting = std::mem::take(&mut self.waiting);
-        let (mut going, staying): (Vec<_>, _) = waiting.into_iter().partition(|w| w.can_go(now));
-        self.waiting = staying;
-        let files = self.env.files.as_ref();
-        while let Some(next) = going.pop() {
-            if let Err(error) = next.paths.iter().try_for_each(|path| files.remove_if_there(path)) {
-                self.waiting.extend(going);
-                self.waiting.push(next);
-                return Err(error);
-            }
-        }
+    /// Takes the files that were renamed to `.deleted` at least `file.delete.delay.ms` ago and that nobody reads any more. Does not
+    /// block.
+    pub fn take_removal(&mut self, now: Timestamp) -> Removal {
+        let going = self.waiting.extract_if(.., |waiting| waiting.can_go(now)).collect();
         let again = Timestamp::new(now.get().saturating_add(LOOK_AGAIN_MS));
         let due = self.waiting.iter().map(|waiting| waiting.due).min();
-        Ok(due.map(|due| if due <= now { again } else { due }))
+        let next = due.map(|due| if due <= now { again } else { due });
+        Removal { files: Arc::clone(&self.env.files), going, next }
+    }
+
+    /// Has what a failed removal has left go with the next one.
+    pub fn put_back(&mut self, removal: Removal) {
+        self.waiting.extend(removal.going);
     }
 
     /// Renames files of a segment that is in no view any more, and remembers to remove them.

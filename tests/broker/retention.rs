@@ -2,6 +2,7 @@
 //! deleted across a restart.
 
 use std::fs::{File, FileTimes};
+use std::sync::mpsc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use highwater::broker::{
@@ -299,5 +300,26 @@ async fn retention_moves_no_offset() {
         }
     }
     assert!(start > 0, "retention had something to do");
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
+    let (node, clock) = Node::in_frozen_time();
+    let life = node.start();
+    life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
+    send_at(&life, 0, clock.wall().get()).await;
+    let (begun, removing) = tokio::sync::oneshot::channel();
+    let (release, held) = mpsc::channel::<()>();
+    node.faults.before_removal(move || {
+        begun.send(()).unwrap();
+        let _ = held.recv_timeout(LONG / 20);
+    });
+    clock.advance_ms(PASS_MS);
+    let broker = std::sync::Arc::clone(&life.broker);
+    tokio::task::spawn_blocking(move || broker.run_due_jobs());
+    removing.await.unwrap();
+    send_at(&life, 0, clock.wall().get()).await;
+    release.send(()).expect("it was acknowledged while the removal lasted");
     life.stop().await;
 }

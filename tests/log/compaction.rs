@@ -169,7 +169,8 @@ impl World {
             14 => self.clock.advance_ms(self.below(800) as i64),
             15..=16 => self.sync(log),
             17 => {
-                let left = log.remove_deleted(Timestamp::new(i64::MAX)).expect("the disk works");
+                let left =
+                    log.take_removal(Timestamp::new(i64::MAX)).run().expect("the disk works");
                 assert!(left.is_none() || self.reader.is_some(), "seed {}: {left:?}", self.seed);
             }
             18 if self.settings.cleanup_policy.delete => {

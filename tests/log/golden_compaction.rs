@@ -117,7 +117,7 @@ impl Cleaning {
             log.replace(&replacement, self.time()).unwrap();
         }
         assert_eq!(Some(round.end()), cleaned_to(&self.after, self.topic), "{}", self.topic);
-        log.remove_deleted(Timestamp::new(i64::MAX)).unwrap();
+        log.take_removal(Timestamp::new(i64::MAX)).run().unwrap();
         log
     }
 

@@ -210,7 +210,10 @@ impl Model {
                 let start = log.view().log_start.get();
                 assert!(start >= self.log_start);
                 self.log_start = start;
-                assert_eq!(log.remove_deleted(NOW).expect("works").is_some(), self.has_deleted());
+                assert_eq!(
+                    log.take_removal(NOW).run().expect("works").is_some(),
+                    self.has_deleted()
+                );
             }
             18 => {
                 let to =
@@ -224,7 +227,7 @@ impl Model {
                     log.synced(&work);
                 }
             }
-            21 => log.remove_deleted(Timestamp::new(i64::MAX)).map(|_| ()).expect("works"),
+            21 => log.take_removal(Timestamp::new(i64::MAX)).run().map(|_| ()).expect("works"),
             _ => return self.restart(log),
         }
         log

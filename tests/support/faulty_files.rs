@@ -47,6 +47,8 @@ pub struct Faults {
     pub syncs: AtomicUsize,
     /// Runs before the next read of a `.log` file, which then fails.
     before_failed_read: Mutex<Option<Meanwhile>>,
+    /// Runs before the next removal of a `.deleted` file.
+    before_removal: Mutex<Option<Meanwhile>>,
     /// Each runs before the next sync of the directory of its name.
     before_directory_sync: Mutex<Vec<(String, Meanwhile)>>,
     /// What the clock shows as the time of each write to a `.log` file.
@@ -88,6 +90,11 @@ impl Faults {
     /// The next read of a `.log` file fails, after `meanwhile` has been done.
     pub fn fail_next_read(&self, meanwhile: impl FnOnce() + Send + 'static) {
         *self.before_failed_read.lock().unwrap() = Some(Meanwhile(Box::new(meanwhile)));
+    }
+
+    /// Does something just before the next removal of a `.deleted` file.
+    pub fn before_removal(&self, meanwhile: impl FnOnce() + Send + 'static) {
+        *self.before_removal.lock().unwrap() = Some(Meanwhile(Box::new(meanwhile)));
     }
 
     /// Does something just before the next sync of the directory `name`; with a dot at the end of one that begins so: that of a
@@ -211,6 +218,11 @@ impl FileSystem for FaultyFiles {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let is_deleted = path.extension().is_some_and(|extension| extension == "deleted");
+        let meanwhile = self.0.before_removal.lock().unwrap().take_if(|_| is_deleted);
+        if let Some(Meanwhile(meanwhile)) = meanwhile {
+            meanwhile();
+        }
         self.0.change(path)?;
         self.0.below().remove_file(path)
     }

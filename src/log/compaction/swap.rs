@@ -46,7 +46,7 @@ impl Replacement {
 
 impl Log {
     /// Takes cleaned segments in. Renames, but syncs nothing: the directory is in the next sync work. The old files go with
-    /// [`Log::remove_deleted`].
+    /// [`Log::take_removal`].
     pub fn replace(
         &mut self,
         replacement: &Replacement,
