@@ -142,24 +142,43 @@ pub struct GrowingPermit<'b> {
 impl<'b> GrowingPermit<'b> {
     /// Least memory that is taken from the budget at a time.
     const STEP_BYTES: usize = 256 << 10;
+    /// The part of the budget that one may have, one byte in so many: more may never be free.
+    const BUDGET_SHARE: usize = 2;
 
     /// Of `budget`; everything is covered for `None`.
     pub fn of(budget: Option<&'b Arc<ByteBudget>>) -> Self {
         Self { budget, permit: None }
     }
 
-    /// The whole budget in bytes.
-    pub fn limit_bytes(&self) -> usize {
-        self.budget.map_or(usize::MAX, |budget| budget.limit_bytes)
-    }
-
-    /// Has taken at least `bytes`, or takes what is missing; false if that is not free now.
-    #[must_use]
-    pub fn cover(&mut self, bytes: usize) -> bool {
-        let Some(budget) = self.budget.filter(|_| bytes > 0) else { return true };
+    /// Has taken at least `bytes`, or takes what is missing.
+    pub fn cover(&mut self, bytes: usize) -> Result<(), NotCovered> {
+        let Some(budget) = self.budget.filter(|_| bytes > 0) else { return Ok(()) };
+        let limit = budget.limit_bytes / Self::BUDGET_SHARE;
+        if bytes > limit {
+            return Err(NotCovered::Ever { limit });
+        }
         let nothing = || BytePermit { budget: Arc::clone(budget), bytes: 0 };
-        self.permit.get_or_insert_with(nothing).try_grow(bytes.next_multiple_of(Self::STEP_BYTES))
+        let wanted = bytes.next_multiple_of(Self::STEP_BYTES).min(limit);
+        self.permit
+            .get_or_insert_with(nothing)
+            .try_grow(wanted)
+            .then_some(())
+            .ok_or(NotCovered::Now)
     }
+}
+
+/// Why a [`GrowingPermit`] did not grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotCovered {
+    /// Others have it: worth another try.
+    #[error("there is no memory for it now (highwater.memory.bytes)")]
+    Now,
+    /// No further try will do.
+    #[error("it takes more than {limit} bytes of memory (highwater.memory.bytes)")]
+    Ever {
+        /// What one permit may have.
+        limit: usize,
+    },
 }
 
 #[cfg(test)]

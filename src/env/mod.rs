@@ -17,7 +17,7 @@ mod tasks;
 
 use std::sync::Arc;
 
-pub use budget::{ByteBudget, BytePermit, GrowingPermit};
+pub use budget::{ByteBudget, BytePermit, GrowingPermit, NotCovered};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use disk::Disk;
 pub use files::{

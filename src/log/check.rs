@@ -27,7 +27,7 @@ use super::joins::JoinGuard;
 use super::reader::{ReadRecordError, RecordReader};
 use super::scan::{Framing, FramingError, frame};
 use crate::config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
-use crate::env::ByteBudget;
+use crate::env::{ByteBudget, NotCovered};
 use crate::types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
 use records::{Walk, walk};
@@ -271,8 +271,8 @@ impl BatchRejection {
 impl From<ReadRecordError> for BatchRejection {
     fn from(error: ReadRecordError) -> Self {
         match error {
-            ReadRecordError::NoMemory => Self::NoMemory,
-            ReadRecordError::BeyondBudget { .. } => Self::TooLarge(error.to_string()),
+            ReadRecordError::Memory(NotCovered::Now) => Self::NoMemory,
+            ReadRecordError::Memory(NotCovered::Ever { .. }) => Self::TooLarge(error.to_string()),
             // A right checksum means that the client sent it so: to send it again would not help, as CORRUPT_MESSAGE suggests.
             ReadRecordError::Damage(_)
             | ReadRecordError::Codec(_)

@@ -11,7 +11,7 @@ use super::compress::{DecompressError, Decompressor};
 use super::cursor::{Cursor, CursorError};
 use super::record::{Record, RecordDamage, Records, end_of_records};
 use crate::config::Codec;
-use crate::env::{ByteBudget, GrowingPermit};
+use crate::env::{ByteBudget, GrowingPermit, NotCovered};
 
 #[cfg(test)]
 mod tests;
@@ -22,9 +22,6 @@ const WINDOW_KEPT_MAX: usize = 256 * 1024;
 /// Bytes of window and codec that a thread may hold without counting them: enough for the batches of 1 MB that clients make, which so
 /// are checked however full the budget is. The threads are bounded.
 const HELD_BYTES_FREE: usize = 1536 * 1024;
-
-/// The part of the budget that one batch may have, one byte in so many: more may never be free.
-const BUDGET_SHARE: usize = 2;
 
 /// Most bytes that a stored batch may decompress to: it was checked when it was appended. They pass through a window, so this
 /// bounds time, not memory.
@@ -55,17 +52,9 @@ pub enum ReadRecordError {
         /// `max.decompressed.message.bytes`.
         limit: usize,
     },
-    /// The budget has no room now for what decompressing holds.
-    #[error("there is no memory for decompressing the records now (highwater.memory.bytes)")]
-    NoMemory,
-    /// It never has.
-    #[error(
-        "decompressing the records takes more than {limit} bytes of memory (highwater.memory.bytes)"
-    )]
-    BeyondBudget {
-        /// What one batch may have.
-        limit: usize,
-    },
+    /// The budget has no room for what is held of them.
+    #[error("the batch is not unpacked: {0}")]
+    Memory(#[from] NotCovered),
 }
 
 /// The records of one batch of magic 2, in order. Ends behind the first error.
@@ -250,7 +239,8 @@ impl Packed<'_> {
     fn refill(&mut self) -> Result<(), ReadRecordError> {
         self.window.drain(..self.at);
         self.at = 0;
-        self.cover_next_piece()?;
+        let held = self.stream.held_bytes_max(&self.window);
+        self.memory.cover(held.saturating_sub(HELD_BYTES_FREE))?;
         let before = self.window.len();
         self.at_end = !self.stream.read_more(&mut self.window)?;
         self.decompressed += self.window.len() - before;
@@ -258,16 +248,6 @@ impl Packed<'_> {
             return Err(DecompressError::TooLarge { limit: self.limit }.into());
         }
         Ok(())
-    }
-
-    fn cover_next_piece(&mut self) -> Result<(), ReadRecordError> {
-        let held = self.stream.held_bytes_max(&self.window);
-        let counted = held.saturating_sub(HELD_BYTES_FREE);
-        let limit = self.memory.limit_bytes() / BUDGET_SHARE;
-        if counted > limit {
-            return Err(ReadRecordError::BeyondBudget { limit });
-        }
-        if self.memory.cover(counted) { Ok(()) } else { Err(ReadRecordError::NoMemory) }
     }
 }
 

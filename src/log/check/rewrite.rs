@@ -6,6 +6,7 @@ use crate::env::GrowingPermit;
 use crate::log::batch::BatchHeader;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::compress::Compression;
+use crate::log::reader::ReadRecordError;
 use crate::types::Timestamp;
 
 /// The same records and producer, in `compression`, at consecutive offsets.
@@ -32,9 +33,7 @@ pub(super) fn rewrite(
     while let Some(record) = reader.next() {
         let record = record?;
         // The records once as they are, and at most once more in the new codec.
-        if !memory.cover(2 * (builder.len() + record.body_len())) {
-            return Err(BatchRejection::NoMemory);
-        }
+        memory.cover(2 * (builder.len() + record.body_len())).map_err(ReadRecordError::Memory)?;
         let timestamp = header.base_timestamp.get().wrapping_add(record.timestamp_delta);
         let headers = record.headers.iter();
         builder.append_with_headers(Timestamp::new(timestamp), record.key, record.value, headers);

@@ -432,14 +432,16 @@ fn what_is_rewritten_counts_against_the_budget_while_it_is() {
         let rules = BatchRules { compression: TargetCodec::Fixed(Codec::Gzip), memory, ..rules() };
         check_batch(&packed, &rules, NOW).map(|_| budget.used_bytes())
     };
-    assert_eq!(rewritten(&ByteBudget::new(8_000_000)), Ok(0), "given back");
-    let small = ByteBudget::new(3_000_000);
-    assert_eq!(
-        rewritten(&small),
-        Err(BatchRejection::NoMemory),
-        "once as they are and once packed"
+    let budget = ByteBudget::new(16_000_000);
+    assert_eq!(rewritten(&budget), Ok(0), "given back");
+    let of_others = budget.try_take(12_000_000).unwrap();
+    assert_eq!(rewritten(&budget), Err(BatchRejection::NoMemory), "as they are and packed");
+    assert_eq!(budget.used_bytes(), of_others.bytes());
+    let never = rewritten(&ByteBudget::new(5_000_000));
+    assert!(
+        matches!(never, Err(BatchRejection::TooLarge(_))),
+        "nobody is to try for ever: {never:?}"
     );
-    assert_eq!(small.used_bytes(), 0);
 }
 
 #[test]
