@@ -82,19 +82,13 @@ struct Packed<'a> {
     memory: GrowingPermit<'a>,
 }
 
-/// Hands each record of a batch to `look`, in order. Faster than a reader for records that are not compressed.
+/// Hands each record of a batch to `look`, in order.
 pub(super) fn each_record(
     header: &BatchHeader,
     records: &[u8],
     decompressed_bytes_max: usize,
-    mut look: impl FnMut(&Record<'_>),
+    look: impl FnMut(&Record<'_>),
 ) -> Result<(), ReadRecordError> {
-    if header.codec()? == Codec::None {
-        for record in Records::new(records, header.records_count) {
-            look(&record?);
-        }
-        return Ok(());
-    }
     RecordReader::new(header, records, decompressed_bytes_max)?.for_each(look)
 }
 
@@ -137,8 +131,14 @@ impl<'a> RecordReader<'a> {
         self
     }
 
-    /// Hands each record to `look`, in order, up to the first error. Faster than [`RecordReader::next`] for compressed ones.
+    /// Hands each record to `look`, in order, up to the first error. Faster than [`RecordReader::next`].
     pub fn for_each(mut self, mut look: impl FnMut(&Record<'_>)) -> Result<(), ReadRecordError> {
+        if let (Source::Plain(from), false) = (&self.source, self.ended) {
+            for record in Records::new(from.rest(), self.left) {
+                look(&record?);
+            }
+            return Ok(());
+        }
         while let Some(record) = self.next() {
             look(&record?);
             if let Source::Packed(packed) = &mut self.source {

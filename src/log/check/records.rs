@@ -1,10 +1,10 @@
 //! Checks of the records inside a batch (Kafka's `LogValidator.validateRecord`).
 
 use super::{BatchRejection, BatchRules};
-use crate::config::{Codec, TimestampType};
+use crate::config::TimestampType;
 use crate::log::batch::BatchHeader;
 use crate::log::reader::ReadRecordError;
-use crate::log::record::{Record, Records};
+use crate::log::record::Record;
 use crate::types::Timestamp;
 
 /// Most records that an answer names; Kafka names all, which a client could make us multiply a thousandfold.
@@ -37,13 +37,7 @@ pub(super) fn walk(
     limit: usize,
 ) -> Result<Walk, ReadRecordError> {
     let mut visit = Visit::new(header, rules, now);
-    if header.codec()? == Codec::None {
-        for record in Records::new(records, header.records_count) {
-            visit.record(&record?);
-        }
-    } else {
-        rules.reader(header, records, limit)?.for_each(|record| visit.record(record))?;
-    }
+    rules.reader(header, records, limit)?.for_each(|record| visit.record(record))?;
     Ok(visit.walk)
 }
 
