@@ -30,7 +30,9 @@ pub const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// Of so many parts of the memory that the system allows, the budget may have [`BUDGET_PARTS`].
 const LIMIT_PARTS: u64 = 8;
 const BUDGET_PARTS: u64 = 3;
-/// Of sockets where that lowers the budget: Kafka's default.
+/// What waits in sockets counts against the limit too, and the system would let each grow to several MiB: it may from this limit on.
+const ROOMY_LIMIT_BYTES: u64 = 1 << 30;
+/// Of sockets below it: Kafka's default.
 const SOCKET_BUFFER_BYTES: i32 = 100 << 10;
 
 /// The blocking pool has a thread for so many bytes of the budget: about twice what one holds beside it at most, in its stack and
@@ -211,27 +213,24 @@ async fn bind_gateway(settings: &BrokerSettings) -> Result<Option<BoundGateway>,
 /// Settings whose budget leaves room for everything else where the system kills whoever takes more than `limit_bytes`: code,
 /// stacks, and what freed memory leaves in gaps.
 pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -> BrokerSettings {
-    let settings = BrokerSettings { memory_limit_bytes: limit_bytes, ..settings };
-    let most = limit_bytes.map_or(usize::MAX, |limit| {
-        usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX)
-    });
-    if settings.memory_bytes <= most {
-        return settings;
+    let mut settings = BrokerSettings { memory_limit_bytes: limit_bytes, ..settings };
+    let Some(limit) = limit_bytes else { return settings };
+    let most = usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX);
+    if settings.memory_bytes > most {
+        tracing::info!(
+            asked = settings.memory_bytes,
+            budget = most,
+            limit,
+            "highwater.memory.bytes is lowered to what the limit of the control group leaves room for"
+        );
+        settings.memory_bytes = most;
     }
-    tracing::info!(
-        asked = settings.memory_bytes,
-        budget = most,
-        limit = limit_bytes,
-        "highwater.memory.bytes is lowered to what the limit of the control group leaves room for"
-    );
-    // What waits in sockets counts against the limit too, and the system would let each grow to several MiB.
-    let socket_buffer = |bytes| if bytes > 0 { bytes } else { SOCKET_BUFFER_BYTES };
-    BrokerSettings {
-        memory_bytes: most,
-        socket_receive_buffer_bytes: socket_buffer(settings.socket_receive_buffer_bytes),
-        socket_send_buffer_bytes: socket_buffer(settings.socket_send_buffer_bytes),
-        ..settings
+    if limit < ROOMY_LIMIT_BYTES {
+        let bounded = |bytes| if bytes > 0 { bytes } else { SOCKET_BUFFER_BYTES };
+        settings.socket_receive_buffer_bytes = bounded(settings.socket_receive_buffer_bytes);
+        settings.socket_send_buffer_bytes = bounded(settings.socket_send_buffer_bytes);
     }
+    settings
 }
 
 /// Most threads of the blocking pool; further work waits in its queue, a few pieces for each connection. Those that recover logs come

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use data_directories::DataDirectories;
 use highwater::app::{self, StartArgs};
-use highwater::config::{Sources, load};
+use highwater::config::{BrokerSettings, Sources, load};
 use highwater::env::Env;
 use process::{Process, commanded, refused};
 
@@ -305,4 +305,28 @@ fn a_setting_comes_from_the_environment_unless_a_flag_says_otherwise() {
     assert!(text.contains("environment variable KAFKA_NUM_PARTITIONS"), "{text}");
     let process = Process::start(directory.path(), &[("HIGHWATER_DURABILITY", "os")]);
     assert!(process.first_line().contains("durability os"), "{}", process.first_line());
+}
+
+#[test]
+fn a_small_container_bounds_sockets_and_threads_whatever_the_budget() {
+    let within = |budget_mib: usize, limit_mib: Option<u64>| {
+        let settings = BrokerSettings {
+            memory_bytes: budget_mib << 20,
+            socket_receive_buffer_bytes: -1,
+            ..BrokerSettings::default()
+        };
+        app::within_memory_limit(settings, limit_mib.map(|mib| mib << 20))
+    };
+    for budget_mib in [16, 256] {
+        let small = within(budget_mib, Some(64));
+        assert_eq!(small.socket_receive_buffer_bytes, 102_400, "Kafka's default");
+        assert!(small.memory_bytes <= 32 << 20 && app::blocking_threads_max(&small) <= 16);
+        for limit_mib in [Some(4096), None] {
+            let roomy = within(budget_mib, limit_mib);
+            assert_eq!(
+                (roomy.socket_receive_buffer_bytes, roomy.memory_bytes),
+                (-1, budget_mib << 20)
+            );
+        }
+    }
 }

@@ -70,11 +70,11 @@ pub(super) const ROWS: &[Setting] = settings! {
     "socket.listen.backlog.size": Int = "50", at_least(1), Medium, read_only, acts
         => "Most connections that wait to be accepted.";
     "socket.receive.buffer.bytes": Int = "102400", ANY, High, read_only, acts
-        => "Receive buffer of each connection (SO_RCVBUF); -1 leaves it to the system, unless a limit of memory has \
-            lowered highwater.memory.bytes.";
+        => "Receive buffer of each connection (SO_RCVBUF); -1 leaves it to the system, unless memory is limited to \
+            less than 1 GiB.";
     "socket.request.max.bytes": Int = "104857600", at_least(1), High, read_only, acts
         => "Largest request in bytes. A connection that announces a larger one is closed.";
     "socket.send.buffer.bytes": Int = "102400", ANY, High, read_only, acts
-        => "Send buffer of each connection (SO_SNDBUF); -1 leaves it to the system, unless a limit of memory has \
-            lowered highwater.memory.bytes.";
+        => "Send buffer of each connection (SO_SNDBUF); -1 leaves it to the system, unless memory is limited to \
+            less than 1 GiB.";
 };
