@@ -140,7 +140,9 @@ fn filled(directory: &Path, len: usize, count: usize) -> Log {
     let mut log = open(directory);
     let bytes = batch(len, 10);
     for _ in 0..count {
-        log.append(&checked(&bytes), EPOCH, Timestamp::new(1)).expect("room");
+        let appended = log.append(&checked(&bytes), EPOCH, Timestamp::new(1)).expect("room");
+        // A log that nobody reads keeps no tail.
+        log.view().read_tail(appended.base_offset, limit(log.view())).expect("in range");
     }
     log
 }
@@ -156,11 +158,13 @@ fn read(criterion: &mut Criterion) {
     let last = view.log_end.plus(-10);
     let mut group = criterion.benchmark_group("read");
     group.bench_function("tail, newest 4KiB batch", |bencher| {
-        bencher.iter(|| view.read_tail(black_box(last), limit(&view)).expect("in range"));
+        bencher
+            .iter(|| view.read_tail(black_box(last), limit(&view)).ok().flatten().expect("kept"));
     });
     let behind = view.log_end.plus(-2_000);
     group.bench_function("tail, 200 batches behind", |bencher| {
-        bencher.iter(|| view.read_tail(black_box(behind), limit(&view)).expect("in range"));
+        bencher
+            .iter(|| view.read_tail(black_box(behind), limit(&view)).ok().flatten().expect("kept"));
     });
     group.bench_function("file, 1MiB resident", |bencher| {
         let mut from = 0;
