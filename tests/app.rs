@@ -203,7 +203,7 @@ fn more_partitions_and_segments_than_descriptors_are_recovered_and_stopped_clean
         commanded(&words.split(' ').collect::<Vec<_>>(), input)
     };
     ask(&process, "topic create wide --partitions 70", "");
-    ask(&process, "topic create long --partitions 1 --config segment.ms=1", "");
+    ask(&process, "topic create long --partitions 1 --set segment.ms=1", "");
     for number in 0..70 {
         ask(&process, &format!("produce wide --partition {number}"), "a\n");
         ask(&process, "produce long", "a\n");

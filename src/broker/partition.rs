@@ -31,7 +31,7 @@ use super::sync::SyncLane;
 use super::sync_wait::SyncWait;
 use super::topic_partitions::{Slot, TopicPartitions};
 use super::topics::is_internal;
-use crate::config::{Durability, TimestampType, TopicSettings};
+use crate::config::{Durability, TimestampType};
 use crate::log::batch::BatchHeader;
 use crate::log::{
     AppendError, Appended, CheckedBatch, Isolation, JoinGuard, Log, LogView, Origin, StaleEpoch,
@@ -346,13 +346,14 @@ impl Partition {
         let unsynced_bytes = appender.appended_bytes - appender.sync_taken_bytes;
         let rolled = appender.log.active_base() != active_base;
         drop(appender);
+        let mut need =
+            self.need_after_append(durability, &appended, unsynced_bytes, first_unsynced);
         if rolled {
             self.consider_cleaning();
+            // As in Kafka. Until then the sealed segment keeps its files open, and a recovery would scan it.
+            need = need.max(SyncNeed::Background);
         }
-        Ok((
-            appended,
-            self.need_after_append(durability, &appended, unsynced_bytes, first_unsynced),
-        ))
+        Ok((appended, need))
     }
 
     /// A producer wants to write here in a transaction, beginning with this sequence number: what its first batch must show
@@ -516,14 +517,12 @@ impl Partition {
         if unsynced_records >= settings.flush_messages {
             return SyncNeed::EveryReply;
         }
-        // A segment's worth at most is left to the system, so that recovery never scans more (Kafka syncs at each roll).
-        let bytes_max = match durability {
+        match durability {
             Durability::Fsync => return SyncNeed::AcksAll,
-            Durability::Interval { bytes, .. } => bytes.min(segment_bytes(settings)),
-            Durability::Os => segment_bytes(settings),
-        };
-        if unsynced_bytes >= bytes_max {
-            return SyncNeed::Background;
+            Durability::Interval { bytes, .. } if unsynced_bytes >= bytes => {
+                return SyncNeed::Background;
+            }
+            Durability::Interval { .. } | Durability::Os => {}
         }
         if first_unsynced {
             self.directory().schedule_sync(self, settings);
@@ -581,8 +580,4 @@ impl Partition {
             !settle
         });
     }
-}
-
-fn segment_bytes(settings: &TopicSettings) -> u64 {
-    u64::try_from(settings.segment_bytes).unwrap_or(u64::MAX)
 }

@@ -40,7 +40,7 @@ impl Process {
         let script = format!("ulimit -n {most}; exec \"$0\" \"$@\"");
         let mut shell = command_of("sh");
         shell.args(["-c", &script, BINARY]);
-        Self::start_as(shell, directory, &[])
+        Self::start_as(shell, directory, &[("RUST_LOG", "error")])
     }
 
     /// The same in a process that may have so much address space.

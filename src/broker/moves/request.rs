@@ -118,9 +118,7 @@ impl From<OpenPartitionError> for MoveRequestError {
         match error {
             OpenPartitionError::Removed => Self::UnknownPartition,
             OpenPartitionError::Offline | OpenPartitionError::NoSuchDirectory(_) => Self::Offline,
-            OpenPartitionError::Log(_) | OpenPartitionError::Sync { .. } => {
-                Self::Failed(error.to_string())
-            }
+            OpenPartitionError::Log(_) => Self::Failed(error.to_string()),
         }
     }
 }

@@ -489,7 +489,10 @@ fn what_decompressing_holds_counts_against_the_budget_in_every_codec() {
         builder.append(NOW, None, Some(&zeros));
         let large = builder.build().unwrap();
         let small = BatchRules { memory: Some(ByteBudget::new(2 << 20)), ..rules() };
-        assert_refused(check_batch(&large, &small, NOW), "MESSAGE_TOO_LARGE: decompressing");
+        assert_refused(
+            check_batch(&large, &small, NOW),
+            "MESSAGE_TOO_LARGE: the batch is not unpacked",
+        );
 
         let budget = ByteBudget::new(32 << 20);
         let ample = BatchRules { memory: Some(Arc::clone(&budget)), ..rules() };
@@ -516,6 +519,9 @@ fn memory_that_a_codec_takes_for_many_small_records_counts_too() {
         let batch = patched(&batch, 8, &(batch.len() as i32 - 12).to_be_bytes());
         let batch = patched(&batch, 22, &[codec]);
         assert!(check(&batch).is_ok());
-        assert_refused(check_batch(&batch, &small, NOW), "MESSAGE_TOO_LARGE: decompressing");
+        assert_refused(
+            check_batch(&batch, &small, NOW),
+            "MESSAGE_TOO_LARGE: the batch is not unpacked",
+        );
     }
 }
