@@ -35,7 +35,8 @@ class Karapace(Suite):
         try:
             began = time.monotonic()
             up = until(lambda: ask(address, "/subjects") == [])
-            stored = ask(address, "/subjects/orders-value/versions", {"schema": SCHEMA}) if up else None
+            # It takes none before its group has made it the leader, and some seconds more.
+            stored = up and until(lambda: ask(address, "/subjects/orders-value/versions", {"schema": SCHEMA}))
             yield Row("a schema is stored", "pass" if stored else "fail", time.monotonic() - began,
                       "" if stored else f"nothing within {PATIENCE} s")
             process.kill()
