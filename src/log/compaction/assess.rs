@@ -109,6 +109,7 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
         if dirty && settings.max_compaction_lag_ms < i64::MAX {
             let first = segment.scan_from_start(segment.sealed_len)?.next()?;
             segment_facts.first_batch = first.map_or(Timestamp::NONE, |first| first.max_timestamp);
+            segment.files.close();
         }
         facts.push(segment_facts);
     }

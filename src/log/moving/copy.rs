@@ -210,7 +210,8 @@ impl LogCopy {
         let new = there.difference(&self.snapshots).copied();
         for base in new.filter(|base| up_to.is_none_or(|end| *base <= end)).collect::<Vec<_>>() {
             if let Some(file) = copy_snapshot(source, &self.target, base)? {
-                self.unsynced.push(file);
+                // At once: there is one for each segment, too many to keep open.
+                file.sync().map_err(CopyError::of_target)?;
                 self.snapshots.insert(base);
             }
         }
