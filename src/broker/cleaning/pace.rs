@@ -15,6 +15,10 @@ use crate::observe::Gauge;
 /// Bytes between two looks at clock and state: some tens of microseconds of work.
 const STEP_BYTES: u64 = 64 << 10;
 
+/// Time that has passed counts up to this much: the work itself, and waits that took longer than asked. Without it the cleaner stays
+/// a third below its rate.
+const CREDIT: Duration = Duration::from_millis(5);
+
 /// A rate that all threads share.
 #[derive(Debug)]
 pub(super) struct Throttle {
@@ -35,7 +39,7 @@ impl Throttle {
         let cost = Duration::try_from_secs_f64(cost).unwrap_or(Duration::ZERO);
         let now = self.clock.monotonic();
         let mut paid_to = self.paid_to.lock();
-        *paid_to = paid_to.max(now).saturating_add(cost);
+        *paid_to = paid_to.max(now.saturating_sub(CREDIT)).saturating_add(cost);
         paid_to.saturating_sub(now)
     }
 }
@@ -128,9 +132,20 @@ mod tests {
         clock.advance_ms(5000);
         assert_eq!(
             throttle.charge(100, 1000.0),
-            Duration::from_millis(100),
-            "idle time is no credit"
+            Duration::from_millis(100) - CREDIT,
+            "idle time is hardly any credit"
         );
+    }
+
+    #[test]
+    fn the_time_of_the_work_itself_does_not_lower_the_rate() {
+        let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
+        let throttle = Throttle::new(clock.clone());
+        for _ in 0..250 {
+            clock.advance_ms(2);
+            clock.advance_ms(throttle.charge(4, 1000.0).as_millis().try_into().expect("short"));
+        }
+        assert_eq!(clock.monotonic(), Duration::from_secs(1));
     }
 
     #[test]
