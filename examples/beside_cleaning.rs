@@ -75,12 +75,15 @@ fn main() -> io::Result<()> {
     let broker = Broker::start(&options, directory.path())?;
     let mut connection = broker.connect()?;
     create(&mut connection, "probe", &[])?;
+    let mut ratios = Vec::new();
     for round in 0..options.rounds {
         let topic = format!("compacted-{round}");
         let lazy = [
             ("cleanup.policy", "compact"),
             ("segment.bytes", "134217728"),
             ("min.cleanable.dirty.ratio", "1.0"),
+            // What one round leaves is not removed in the midst of a later one, where it would meet either side by chance.
+            ("file.delete.delay.ms", "86400000"),
         ];
         create(&mut connection, &topic, &lazy)?;
         fill(&mut connection, &topic, options.mib << 20)?;
@@ -104,10 +107,15 @@ fn main() -> io::Result<()> {
             );
             (alone, beside)
         };
+        let ratio = beside.p99.as_secs_f64() / alone.p99.as_secs_f64();
         println!(
-            "round {round}: alone {alone}; while it cleans {beside}; p99 {:.2} times as high",
-            beside.p99.as_secs_f64() / alone.p99.as_secs_f64()
+            "round {round}: alone {alone}; while it cleans {beside}; p99 {ratio:.2} times as high"
         );
+        ratios.push(ratio);
+    }
+    ratios.sort_by(f64::total_cmp);
+    if let Some(median) = ratios.get(ratios.len() / 2) {
+        println!("p99 {median:.2} times as high in the median of {ratios:.2?}");
     }
     Ok(())
 }

@@ -251,6 +251,10 @@ impl File for DiskFile {
         })
     }
 
+    fn stop_reading_ahead(&self) {
+        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::Random);
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }

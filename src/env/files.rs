@@ -159,6 +159,8 @@ pub trait File: Send + Sync + Debug {
         let _ = (position, len);
         Ok(Cached::Unknown)
     }
+    /// Reads through this handle ask the disk for no more than they want (`POSIX_FADV_RANDOM`). Best effort.
+    fn stop_reading_ahead(&self) {}
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Cuts or extends the file.

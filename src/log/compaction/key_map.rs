@@ -12,12 +12,14 @@ use std::sync::Arc;
 
 use twox_hash::XxHash3_128;
 
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, give_way};
 use crate::types::Offset;
 
 const SLOT_BYTES: usize = size_of::<Slot>();
 /// Keys to look at together: their slots stay in the nearest cache until they are asked for.
 pub(super) const KEYS_AT_A_TIME: usize = 128;
+/// Slots that are made or moved before other threads get their turn: a large map takes a tenth of a second to grow.
+const SLOTS_AT_A_TIME: usize = 4096;
 /// Slots of a map that holds anything.
 const SLOTS_MIN: usize = 1 << 10;
 /// Fullest that a map gets before it grows, whatever its load factor: probing gets long above.
@@ -182,10 +184,17 @@ impl KeyMap {
             return Err(Full::Limit);
         }
         let permit = self.budget.try_take(len * SLOT_BYTES).ok_or(Full::Memory)?;
-        let old = std::mem::replace(&mut self.slots, vec![Slot::default(); len]);
-        for slot in old.into_iter().filter(|slot| slot.offset_and_one != 0) {
-            let at = self.find(slot.hash);
-            self.slots[at] = slot;
+        let old = std::mem::replace(&mut self.slots, Vec::with_capacity(len));
+        while self.slots.len() < len {
+            self.slots.resize(len.min(self.slots.len() + SLOTS_AT_A_TIME), Slot::default());
+            give_way();
+        }
+        for some in old.chunks(SLOTS_AT_A_TIME) {
+            for slot in some.iter().filter(|slot| slot.offset_and_one != 0) {
+                let at = self.find(slot.hash);
+                self.slots[at] = *slot;
+            }
+            give_way();
         }
         self.permit = Some(permit);
         Ok(())

@@ -56,7 +56,6 @@ impl Mapping<'_> {
             }
             // There may be nothing left up to where the next one begins.
             place.end = place.end.max(end);
-            segment.files.close();
         }
         Ok(place.end)
     }
@@ -67,7 +66,8 @@ impl Mapping<'_> {
         end: Offset,
         place: &mut Place,
     ) -> Result<Option<Stopped>, CleanError> {
-        let mut scan = SegmentScan::begin(segment, end, self.range.from, self.read_bytes)?;
+        let mut scan =
+            SegmentScan::begin(self.source, segment, end, self.range.from, self.read_bytes)?;
         loop {
             let Some(batch) = scan.next()? else { return Ok(None) };
             let (len, last_offset) = (batch.bytes().len(), batch.last_offset());

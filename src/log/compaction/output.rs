@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::CleanError;
 use super::source::CleaningSource;
-use crate::config::Durability;
 use crate::env::File;
 use crate::log::active::{ActiveSegment, ActiveState, Incoming};
 use crate::log::batch_start::BatchStart;
@@ -15,9 +14,11 @@ use crate::log::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
 use crate::types::{Offset, Timestamp};
 
-/// The output goes to the disk in such pieces. Producers whose syncs come behind them wait for one at most; a sync of all of it at the end
-/// would hold them up for as long as it takes.
-const WRITE_BACK_BYTES: u64 = 4 << 20;
+/// Where producers wait for syncs, the output is sent to the disk in such pieces, as it comes about. Each of their syncs also waits
+/// for what the disk has taken from others: behind pieces of 4 MiB their p99 was four times as high as alone.
+const PIECE_BYTES: usize = 64 << 10;
+/// After so many bytes the cleaner waits for the disk, so that a slow one has no more than that in its queue.
+const WRITE_BACK_BYTES: u64 = 1 << 20;
 
 /// Writes one segment, or more where it would get too large for one.
 pub(super) struct Output<'s> {
@@ -36,7 +37,7 @@ pub(super) struct Output<'s> {
 }
 
 impl<'s> Output<'s> {
-    /// A segment at `base`; batches are written in pieces of `write_bytes`.
+    /// A segment at `base`; batches are written in pieces of about `write_bytes` at most.
     pub(super) fn begin(
         source: &'s CleaningSource,
         base: Offset,
@@ -46,7 +47,11 @@ impl<'s> Output<'s> {
             source,
             segments: Vec::new(),
             waiting: Vec::new(),
-            write_bytes,
+            write_bytes: if source.has_syncs() {
+                write_bytes.min(PIECE_BYTES)
+            } else {
+                write_bytes
+            },
             written_back: 0,
             unsynced: Vec::new(),
             has_marker: false,
@@ -155,12 +160,14 @@ impl<'s> Output<'s> {
         let position = segment.position - self.waiting.len() as u64;
         segment.log()?.write_all_at(&self.waiting, position)?;
         self.waiting.clear();
-        // Without syncs nobody waits behind it, and appends would pay for it.
-        let has_syncs = self.source.settings.durability != Durability::Os;
-        if has_syncs && segment.position >= self.written_back + WRITE_BACK_BYTES {
+        if self.source.has_syncs() {
             let len = segment.position - self.written_back;
-            segment.log()?.write_back(self.written_back, len)?;
-            self.written_back = segment.position;
+            if len < WRITE_BACK_BYTES {
+                segment.log()?.begin_sync();
+            } else {
+                segment.log()?.write_back(self.written_back, len)?;
+                self.written_back = segment.position;
+            }
         }
         if segment.has_many_unsaved_entries() {
             segment.save_index()?;

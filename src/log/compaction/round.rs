@@ -154,7 +154,8 @@ impl SegmentWork<'_> {
         let aborted = aborted::entries_between(segments, segment.base, *end);
         transactions.announce(aborted.map_err(CleanError::of_read)?);
         let mut filter = Filter::new(rules, transactions, tally);
-        let mut scan = SegmentScan::begin(segment, *end, segment.base, self.limits.buffer_bytes)?;
+        let mut scan =
+            SegmentScan::begin(self.source, segment, *end, segment.base, self.limits.buffer_bytes)?;
         let mut kept = Vec::new();
         while let Some(batch) = scan.next()? {
             let len = batch.bytes().len();
@@ -173,8 +174,6 @@ impl SegmentWork<'_> {
             let moved = (len + kept.len()) as u64;
             self.pace.go_on(moved).map_err(|_| CleanError::Stopped)?;
         }
-        // Whoever reads it opens it again.
-        segment.files.close();
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::CleanError;
 use super::last_records::{LastRecord, LastRecords};
-use crate::config::TopicSettings;
+use crate::config::{Durability, TopicSettings};
 use crate::env::Env;
 use crate::log::access::Access;
 use crate::log::batch_reader::BatchReader;
@@ -17,6 +17,9 @@ use crate::log::scan::StoredBatch;
 use crate::log::segment::{FileKind, Segment};
 use crate::log::view::LogView;
 use crate::types::{Offset, Timestamp};
+
+/// Where producers wait for syncs, no more is asked of the disk at a time, and nothing while the cleaner looks at it.
+const READ_BYTES_BESIDE_SYNCS: usize = 128 << 10;
 
 /// A log as it was when its cleaning began. Whoever cleans it holds no lock of the appender's.
 #[derive(Debug)]
@@ -49,6 +52,11 @@ impl Log {
 }
 
 impl CleaningSource {
+    /// True if producers wait for syncs, and so for whatever the cleaner has asked of the disk before them.
+    pub(super) fn has_syncs(&self) -> bool {
+        self.settings.durability != Durability::Os
+    }
+
     /// The sealed segments with their ends that hold something in `from..to`.
     pub(super) fn segments_between(&self, from: Offset, to: Offset) -> Vec<(Arc<Segment>, Offset)> {
         let segments = &self.view.segments;
@@ -77,12 +85,13 @@ pub(super) struct SegmentScan<'s> {
 }
 
 impl<'s> SegmentScan<'s> {
-    /// From the batch with `from` on, or one a little before it; `read_bytes` at a time. `end` is where the next segment begins.
+    /// From the batch with `from` on, or one a little before it; `read_bytes` at most at a time. `end` is where the next segment begins.
     pub(super) fn begin(
+        source: &CleaningSource,
         segment: &'s Segment,
         end: Offset,
         from: Offset,
-        read_bytes: usize,
+        mut read_bytes: usize,
     ) -> Result<Self, CleanError> {
         let scan = if from > segment.base {
             segment.scan_from(from, segment.sealed_len, Access::Blocking)
@@ -90,7 +99,13 @@ impl<'s> SegmentScan<'s> {
             segment.scan_from_start(segment.sealed_len)
         };
         let position = scan.map_err(CleanError::of_read)?.position();
-        let file = segment.files.open(FileKind::Log).map_err(CleanError::of_read)?;
+        // The cleaner reads through a descriptor of its own, which goes with the scan: consumers keep their read-ahead.
+        segment.files.close();
+        let file = segment.files.open_once(FileKind::Log).map_err(CleanError::of_read)?;
+        if source.has_syncs() {
+            file.stop_reading_ahead();
+            read_bytes = read_bytes.min(READ_BYTES_BESIDE_SYNCS);
+        }
         let reader = BatchReader::new(file, position, segment.sealed_len).reading(read_bytes);
         Ok(Self { segment, end, reader, next_offset: segment.base })
     }
