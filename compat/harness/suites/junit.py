@@ -19,7 +19,8 @@ from ..tools import BUILT, maven_libraries, run
 from .profile import profile
 
 SOURCES = Path(__file__).resolve().parents[2] / "junit"
-SETTINGS = ["num.partitions=1", "group.streams.initial.rebalance.delay.ms=0"]
+# Some write records of 1970 and read them seconds later: nobody looks for what is too old meanwhile.
+SETTINGS = ["num.partitions=1", "group.streams.initial.rebalance.delay.ms=0", "log.retention.check.interval.ms=3600000"]
 BROKERS = 2
 """That work on the classes side by side: the tests mostly wait."""
 TEST_SECONDS, CLASS_SECONDS = 90, 900
@@ -112,8 +113,6 @@ class Junit(Suite):
 class JunitStreams(Junit):
     name = "junit-streams"
     about = "Kafka Streams 4.3.1's own integration tests"
-    # Some write records of 1970 and read them seconds later: nobody looks for what is too old meanwhile.
-    settings = profile(*SETTINGS, "log.retention.check.interval.ms=3600000")
     classes = "classes-streams.txt"
 
 
