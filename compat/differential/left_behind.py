@@ -1,6 +1,7 @@
 """What an earlier request has left behind in a broker that explains how a later one is answered: told with the oddities of the later
 one, so that a reason can ask for it."""
 
+import uuid
 from dataclasses import replace
 
 from .world import Member
@@ -8,11 +9,40 @@ from .world import Member
 EARLIER = "earlier in its session: "
 REFUSED = "its transaction has refused a batch of the producer there"
 TIE = "two assignors with as many votes"
+CUT = "records were deleted there"
+FOREIGN_MARKER = "a marker was written with an epoch that no coordinator gave"
 
 
 def left_behind(world, request):
     how = LEFT.get(request.api.name)
     return how(world, request.value) if how else []
+
+
+def for_fetch(world, value):
+    names = {topic.id: topic.name for topic in world.topics}
+    told = in_sessions(world, value)
+    for topic in value["Topics"] or ():
+        if topic.get("TopicId") == uuid.UUID(int=0):
+            told.append("TopicId = that of a topic that never was")
+        name = names.get(topic.get("TopicId"), topic.get("Topic"))
+        told += [CUT for part in topic["Partitions"] or () if (name, part["Partition"]) in world.cut]
+    return told
+
+
+def note_cuts(world, value):
+    world.cut |= {(topic["Name"], part["PartitionIndex"]) for topic in value["Topics"] or () for part in topic["Partitions"] or ()
+                  if part["Offset"] != 0}
+    return []
+
+
+def note_markers(world, value):
+    world.has_foreign_marker |= any(producer.id == marker["ProducerId"] and marker["ProducerEpoch"] > producer.epoch
+                                    for marker in value["Markers"] or () for producer in world.producers)
+    return []
+
+
+def in_transactions(world, _):
+    return [FOREIGN_MARKER] if world.has_foreign_marker else []
 
 
 def in_sessions(world, value):
@@ -45,4 +75,5 @@ def in_groups(world, value):
     return [TIE] if group.had_tie or group.has_tie(replace(known, assignor=value["ServerAssignor"] or known.assignor)) else []
 
 
-LEFT = {"Fetch": in_sessions, "Produce": in_logs, "ConsumerGroupHeartbeat": in_groups}
+LEFT = {"Fetch": for_fetch, "Produce": in_logs, "ConsumerGroupHeartbeat": in_groups, "DeleteRecords": note_cuts,
+        "WriteTxnMarkers": note_markers, "ListTransactions": in_transactions, "DescribeTransactions": in_transactions}

@@ -129,6 +129,9 @@ class World:
         self.groups = [Group(f"{prefix}classic", "classic"), Group(f"{prefix}other", "classic"),
                        Group(f"{prefix}consumer", "consumer"), Group(f"{prefix}offsets", "simple")]
         self.sessions = []
+        self.cut = set()
+        """Topics and partitions from which records were to be deleted."""
+        self.has_foreign_marker = False
         self.names = itertools.count(1)
 
     def new_name(self):
