@@ -754,3 +754,29 @@ async fn open_logs_of_one_request_write_a_new_epoch_together() {
     produce_to_three(&life).await;
     life.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_sleeps_whose_partition_somebody_else_has_opened_since_it_was_looked_up() {
+    let node = Node::new();
+    // Never written to, and then on disk from an earlier life.
+    for end in [1, 3] {
+        let life = node.start();
+        if end == 1 {
+            life.create("t", 1, &[]);
+        }
+        let asked = life.fetch_of("t", 0, end);
+        assert!(matches!(asked.partition, Lookup::Closed(_)));
+        life.send_value("t", "opens it").await;
+        let step = life.fetch(asked, Some(1));
+        let (tell, asleep) = std::sync::mpsc::channel();
+        let fetch = tokio::spawn(async move {
+            // The second is polled once the first has let go of the thread.
+            tokio::join!(biased; step.finish(), async { tell.send(()) }).0
+        });
+        let slept = asleep.recv_timeout(LONG / 60).is_ok();
+        life.send_value("t", "wakes it").await;
+        assert!(only(fetch.await.unwrap()).unwrap().records.len > 0);
+        assert!(slept, "it has kept its thread busy");
+        life.stop().await;
+    }
+}

@@ -84,22 +84,29 @@ impl Attempt {
     /// True if a partition shows more by now, or is gone: another pass will find something else.
     pub(super) fn is_outdated(&self, request: &Fetch) -> bool {
         let changed = |(asked, answer): (&FetchPartition, &Result<Fetched, FetchError>)| {
-            let (partition, fetched) = match (&asked.partition, answer) {
-                (Lookup::Open(partition), Ok(fetched)) => (partition, fetched),
-                (Lookup::Closed(closed), Ok(_)) => {
-                    return !matches!(closed.readable(), Readable::Unwritten(_));
-                }
-                (Lookup::Unknown, _) | (_, Err(_)) => return true,
-            };
-            let ends = partition.ends();
-            ends.high_watermark != fetched.high_watermark
-                || ends.last_stable_offset != fetched.last_stable_offset
-                || ends.view.log_start != fetched.log_start
-                || partition.is_retired()
-                || partition.directory().is_offline()
+            let Ok(fetched) = answer else { return true };
+            match &asked.partition {
+                Lookup::Open(partition) => has_moved(partition, fetched),
+                // The request goes on calling it closed when somebody else has opened it.
+                Lookup::Closed(closed) => match closed.readable() {
+                    Readable::Open(partition) => has_moved(&partition, fetched),
+                    Readable::Unwritten(_) => false,
+                    Readable::OnDisk | Readable::Removed => true,
+                },
+                Lookup::Unknown => true,
+            }
         };
         request.partitions.iter().zip(&self.answers).any(changed)
     }
+}
+
+fn has_moved(partition: &Partition, since: &Fetched) -> bool {
+    let ends = partition.ends();
+    ends.high_watermark != since.high_watermark
+        || ends.last_stable_offset != since.last_stable_offset
+        || ends.view.log_start != since.log_start
+        || partition.is_retired()
+        || partition.directory().is_offline()
 }
 
 type Answer = Result<Result<Fetched, FetchError>, NeedsFiles>;
