@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker::{Broker, OpenBroker};
+use crate::broker::{Broker, CloseError, OpenBroker};
 use crate::config::{BrokerSettings, Overrides, refuse_restart_only};
 use crate::env::{self, ByteBudget, Env, Shutdown};
 use crate::gateway::{BoundGateway, Gateway};
@@ -73,11 +73,6 @@ pub enum StartError {
     #[error(transparent)]
     Metadata(#[from] OpenMetadataError),
 }
-
-/// Closing the logs panicked, which has been reported when it happened. The stop is not marked as clean.
-#[derive(Debug, thiserror::Error)]
-#[error("the logs could not be closed; the next start recovers them")]
-pub struct StopPanicked;
 
 /// A running broker. Dropping it without [`Running::stop`] leaves the log directories as a crash would.
 #[derive(Debug)]
@@ -147,7 +142,7 @@ impl Running {
 
     /// Stops: no new connections, begun requests are answered, everything is synced, the stop is marked as clean. Takes
     /// [`ANSWER_WITHIN`] at most for the answers, and what the disk needs for the rest.
-    pub async fn stop(self) -> Result<(), StopPanicked> {
+    pub async fn stop(self) -> Result<(), CloseError> {
         self.health.enter(Phase::Stopping);
         // Members that wait for others to join would hold the stop up.
         self.broker.stop_groups();
@@ -158,7 +153,7 @@ impl Running {
         if let Some(gateway) = self.gateway {
             gateway.stop().await;
         }
-        closed.map_err(|_| StopPanicked)
+        closed.unwrap_or(Err(CloseError::Panicked))
     }
 }
 

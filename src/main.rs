@@ -136,15 +136,9 @@ async fn serve(env: &Env, settings: BrokerSettings) -> Result<ExitCode, Failure>
 }
 
 async fn stop(running: Running, signals: &mut Signals) -> Result<(), Failure> {
-    let mut online = running.broker().partitions.directories().to_vec();
-    online.retain(|directory| !directory.is_offline());
     tokio::select! {
         stopped = running.stop() => {
-            stopped.map_err(|e| Failure::new(1, e))?;
-            if let Some(failed) = online.iter().find(|directory| directory.is_offline()) {
-                let path = failed.path().display();
-                return Err(Failure::new(1, format!("{path} failed during the stop: the next start recovers it")));
-            }
+            stopped.map_err(|e| Failure::new(1, format!("no clean stop, the next start recovers: {e}")))?;
             tracing::info!("stopped");
             Ok(())
         }

@@ -222,15 +222,17 @@ fn more_partitions_and_segments_than_descriptors_are_recovered_and_stopped_clean
 
 #[test]
 fn a_stop_that_fails_ends_with_an_error() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut process = Process::start(directory.path(), &[]);
-    let address = process.address().to_string();
-    commanded(&["topic", "create", "t", "--broker", &address], "");
-    commanded(&["produce", "t", "--broker", &address], "a\n");
-    std::fs::create_dir(directory.path().join("t-0/00000000000000000001.snapshot")).unwrap();
-    process.signal(libc::SIGTERM);
-    assert_eq!(process.wait(), Some(1));
-    assert!(!has_clean_mark(directory.path()));
+    for in_the_way in ["t-0/00000000000000000001.snapshot", ".kafka_cleanshutdown.tmp"] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut process = Process::start(directory.path(), &[]);
+        let address = process.address().to_string();
+        commanded(&["topic", "create", "t", "--broker", &address], "");
+        commanded(&["produce", "t", "--broker", &address], "a\n");
+        std::fs::create_dir(directory.path().join(in_the_way)).unwrap();
+        process.signal(libc::SIGTERM);
+        assert_eq!(process.wait(), Some(1), "{in_the_way}");
+        assert!(!has_clean_mark(directory.path()), "{in_the_way}");
+    }
 }
 
 #[test]

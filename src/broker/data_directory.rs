@@ -373,13 +373,10 @@ impl DataDirectory {
     }
 
     /// Ends the sync thread and, if `mark` is given and nothing failed, marks the clean stop. Blocks.
-    pub fn close(&self, mark: Option<CleanShutdown>) {
+    pub fn close(&self, mark: Option<CleanShutdown>) -> io::Result<()> {
         self.sync_queues.close();
-        let Some(directory) = self.files.lock().take() else { return };
-        let Some(mark) = mark.filter(|_| !self.is_offline()) else { return };
-        if let Err(error) = directory.close_cleanly(mark) {
-            tracing::error!(directory = %self.path.display(), %error, "the clean stop could not be marked");
-        }
+        let Some(directory) = self.files.lock().take() else { return Ok(()) };
+        mark.filter(|_| !self.is_offline()).map_or(Ok(()), |mark| directory.close_cleanly(mark))
     }
 }
 

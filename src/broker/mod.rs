@@ -8,6 +8,7 @@ mod agenda;
 mod answer_memory;
 mod checkpoints;
 mod cleaning;
+mod close;
 pub mod cluster;
 pub mod configs;
 mod coordinator_log;
@@ -52,6 +53,7 @@ use tokio::task::JoinHandle;
 use self::agenda::Agenda;
 pub use self::answer_memory::{AnswerMemory, AnswerPermit};
 use self::cleaning::Cleaner;
+pub use self::close::CloseError;
 pub use self::coordinator_shards::CoordinatorError;
 pub use self::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
 pub use self::fetch::{

@@ -1,4 +1,4 @@
-//! Start and stop of the broker's data.
+//! Start of the broker's data.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
@@ -16,7 +16,6 @@ use super::found_partitions::{FoundPartitions, start_directories};
 use super::groups;
 use super::in_force::SettingsInForce;
 use super::moves::{Move, MoveTools, Moves};
-use super::partition::Partition;
 use super::producer_ids::ProducerIds;
 use super::recovering::Recovering;
 use super::registry::{FailedDirectory, NewRegistry, PartitionRegistry, Placement};
@@ -26,14 +25,11 @@ use crate::config::{BrokerSettings, Layers};
 use crate::coordinator::groups::{GroupSettings, Groups};
 use crate::coordinator::runtime::{Coordinator, StateMemory};
 use crate::coordinator::transactions::{TransactionSettings, Transactions};
-use crate::env::{self, ByteBudget, Env, Shutdown};
+use crate::env::{ByteBudget, Env, Shutdown};
 use crate::log::{LogStartCheckpoint, TailPool};
 use crate::metadata::MetadataStore;
 use crate::observe::{Health, Metrics};
-use crate::storage::{CleanShutdown, LogDirectory, OpenDirectoryError};
-
-/// Logs that are closed at the same time.
-const CLOSING_THREADS_MAX: usize = 8;
+use crate::storage::{LogDirectory, OpenDirectoryError};
 
 /// What a broker is made of.
 #[derive(Debug)]
@@ -134,40 +130,6 @@ impl Broker {
         self.load_shards_of::<Transactions>();
     }
 
-    /// Ends the background work, syncs and closes every log, writes the checkpoints, closes the metadata store and marks the
-    /// stop as clean where everything is. The front ends have stopped before. Blocks.
-    pub fn close(&self) {
-        self.shutdown.request();
-        // Housekeeping holds no state of its own: aborted between two jobs, it leaves nothing half done.
-        if let Some(task) = self.housekeeping.lock().take() {
-            task.abort();
-        }
-        self.groups.close();
-        self.transactions.close();
-        self.cleaner.close();
-        self.moves.close();
-        let mut partitions = self.partitions.open_partitions();
-        for partition in &partitions {
-            partition.retire();
-            // In one group, before the logs are closed one by one. Those that rest may be more than can be open at once.
-            if !partition.lock().rests() {
-                partition.queue_sync();
-            }
-            // Closing moves the recovery point.
-            partition.directory().mark_changed();
-        }
-        for directory in self.partitions.directories() {
-            directory.sync_queues().close();
-        }
-        // The last are closed first, and give their descriptors to the others.
-        partitions.sort_by_cached_key(|partition| !partition.lock().rests());
-        let closed = close_logs(partitions);
-        for directory in self.partitions.directories() {
-            self.checkpoint(directory);
-        }
-        self.mark_clean(closed);
-    }
-
     fn resume_moves(&self, found: Vec<Arc<Move>>) {
         for job in found {
             let name = job.name().clone();
@@ -175,21 +137,6 @@ impl Broker {
             if let Err(error) = self.moves.begin(job) {
                 tracing::error!(partition = %name, %error, "a move does not go on before the next start");
             }
-        }
-    }
-
-    fn mark_clean(&self, closed: AllClosed) {
-        let broker_epoch = Some(self.metadata.broker_epoch());
-        let metadata_closed = self.metadata.close();
-        if let Err(error) = &metadata_closed {
-            tracing::error!(%error, "the metadata log could not be closed");
-        }
-        for directory in self.partitions.directories() {
-            // What was not opened after an unclean stop was not recovered either, so the next start must look again.
-            let recovered =
-                !directory.needs_recovery() || self.partitions.unopened(directory).is_empty();
-            let clean = metadata_closed.is_ok() && recovered && closed == AllClosed::Yes;
-            directory.close(clean.then_some(CleanShutdown { broker_epoch }));
         }
     }
 
@@ -268,46 +215,4 @@ fn start_cleaner(
         let path = settings.metadata_log_dir.clone();
         OpenDirectoryError::Io { path, source }
     })
-}
-
-/// Whether every log was closed or its directory taken offline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AllClosed {
-    Yes,
-    No,
-}
-
-/// Closes logs, several at a time: each waits for a few small syncs.
-fn close_logs(partitions: Vec<Arc<Partition>>) -> AllClosed {
-    let threads = partitions.len().min(CLOSING_THREADS_MAX);
-    let left = Arc::new(Mutex::new(partitions));
-    let closing: Vec<_> = (1..threads)
-        .filter_map(|_| {
-            let left = Arc::clone(&left);
-            // Without a thread the others do its part.
-            env::spawn_thread("close", move || close_each(&left)).ok()
-        })
-        .collect();
-    close_each(&left);
-    let mut all = AllClosed::Yes;
-    for thread in closing {
-        if thread.join().is_err() {
-            tracing::error!("closing a log panicked, the next start recovers");
-            all = AllClosed::No;
-        }
-    }
-    all
-}
-
-fn close_each(left: &Mutex<Vec<Arc<Partition>>>) {
-    // The guard is gone before the work begins: others take theirs meanwhile.
-    while let Some(partition) = { left.lock().pop() } {
-        if partition.directory().is_offline() {
-            continue;
-        }
-        if let Err(error) = partition.lock().log.close() {
-            // The stop is not marked as clean then.
-            partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
-        }
-    }
 }

@@ -73,7 +73,7 @@ async fn a_stop_keeps_no_descriptor_of_the_logs_that_it_has_closed() {
     for durability in DURABILITIES {
         let node = Node::new();
         let life = with_a_record_in_each(&node, durability).await;
-        tokio::task::block_in_place(|| life.broker.close());
+        tokio::task::block_in_place(|| life.broker.close()).unwrap();
         assert_eq!(open_files(&node), 0);
         life.crash().await;
     }

@@ -345,7 +345,7 @@ async fn a_move_that_a_stop_interrupts_goes_on_at_the_next_start() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     node.faults.release_syncs();
-    stopping.await.unwrap();
+    stopping.await.unwrap().unwrap();
     life.crash().await;
     let life = node.start();
     ended(&life, "t").await;

@@ -145,10 +145,19 @@ impl Node {
 }
 
 impl Life {
-    /// A clean stop.
+    /// A stop, a clean one unless the test has put a fault in its way. One that tells of no failure must have left its marks.
     pub async fn stop(self) {
         let broker = Arc::clone(&self.broker);
-        tokio::task::spawn_blocking(move || broker.close()).await.unwrap();
+        let mut sound = broker.partitions.directories().to_vec();
+        sound.retain(|directory| !directory.is_offline() && !directory.needs_recovery());
+        let marks: Vec<_> = sound
+            .into_iter()
+            .map(|directory| directory.path().join(".kafka_cleanshutdown"))
+            .collect();
+        if tokio::task::spawn_blocking(move || broker.close()).await.unwrap().is_ok() {
+            let is_missing = |mark: &&PathBuf| matches!(self.broker.env.files.stat(mark), Ok(None));
+            assert_eq!(marks.iter().find(is_missing), None);
+        }
         self.end().await;
     }
 

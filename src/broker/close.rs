@@ -1,0 +1,134 @@
+//! The stop of the broker's data, and whether it was a clean one.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::Broker;
+use super::partition::Partition;
+use crate::env;
+use crate::metadata::MetadataError;
+use crate::storage::CleanShutdown;
+
+/// Logs that are closed at the same time.
+const CLOSING_THREADS_MAX: usize = 8;
+
+/// The first thing that went wrong in a stop. The directories that it concerns have no mark of a clean one: the next start recovers
+/// them.
+#[derive(Debug, thiserror::Error)]
+pub enum CloseError {
+    /// A log or a checkpoint of this directory could not be written, as was logged then.
+    #[error("{} went offline", .0.display())]
+    Directory(PathBuf),
+    /// Concerns all directories.
+    #[error("the metadata log could not be closed: {0}")]
+    Metadata(#[from] MetadataError),
+    /// All else is on disk.
+    #[error("{} could not be marked: {}", .0.display(), .1)]
+    Mark(PathBuf, io::Error),
+    /// A fault of ours, which was reported when it happened. Concerns all directories.
+    #[error("closing the logs panicked")]
+    Panicked,
+}
+
+impl Broker {
+    /// Ends the background work, syncs and closes every log, writes the checkpoints, closes the metadata store and marks the
+    /// stop as clean where everything is. The front ends have stopped before. Blocks.
+    ///
+    /// # Errors
+    /// Whatever fails, all the rest is closed. A directory that was offline before is no failure of the stop.
+    pub fn close(&self) -> Result<(), CloseError> {
+        let mut online = self.partitions.directories().to_vec();
+        online.retain(|directory| !directory.is_offline());
+        self.end_background();
+        let logs = self.close_partitions();
+        let mark = CleanShutdown { broker_epoch: Some(self.metadata.broker_epoch()) };
+        let closed = logs.and(self.metadata.close().map_err(CloseError::from));
+        let marked = self.close_directories(closed.is_ok().then_some(mark));
+        match online.iter().find(|directory| directory.is_offline()) {
+            Some(failed) => Err(CloseError::Directory(failed.path().to_path_buf())),
+            None => closed.and(marked),
+        }
+    }
+
+    fn end_background(&self) {
+        self.shutdown.request();
+        // Housekeeping holds no state of its own: aborted between two jobs, it leaves nothing half done.
+        if let Some(task) = self.housekeeping.lock().take() {
+            task.abort();
+        }
+        self.groups.close();
+        self.transactions.close();
+        self.cleaner.close();
+        self.moves.close();
+    }
+
+    fn close_partitions(&self) -> Result<(), CloseError> {
+        let mut partitions = self.partitions.open_partitions();
+        for partition in &partitions {
+            partition.retire();
+            // In one group, before the logs are closed one by one. Those that rest may be more than can be open at once.
+            if !partition.lock().rests() {
+                partition.queue_sync();
+            }
+            // Closing moves the recovery point.
+            partition.directory().mark_changed();
+        }
+        for directory in self.partitions.directories() {
+            directory.sync_queues().close();
+        }
+        // The last are closed first, and give their descriptors to the others.
+        partitions.sort_by_cached_key(|partition| !partition.lock().rests());
+        let closed = close_logs(partitions);
+        for directory in self.partitions.directories() {
+            self.checkpoint(directory);
+        }
+        closed
+    }
+
+    /// Closes every directory, with `mark` those that the next start need not look at.
+    fn close_directories(&self, mark: Option<CleanShutdown>) -> Result<(), CloseError> {
+        let mut outcome = Ok(());
+        for directory in self.partitions.directories() {
+            // What was not opened after an unclean stop was not recovered either, so the next start must look again.
+            let recovered =
+                !directory.needs_recovery() || self.partitions.unopened(directory).is_empty();
+            let closed = directory.close(mark.filter(|_| recovered));
+            outcome = outcome.and(
+                closed.map_err(|error| CloseError::Mark(directory.path().to_path_buf(), error)),
+            );
+        }
+        outcome
+    }
+}
+
+/// Closes logs, several at a time: each waits for a few small syncs.
+fn close_logs(partitions: Vec<Arc<Partition>>) -> Result<(), CloseError> {
+    let threads = partitions.len().min(CLOSING_THREADS_MAX);
+    let left = Arc::new(Mutex::new(partitions));
+    let closing: Vec<_> = (1..threads)
+        .filter_map(|_| {
+            let left = Arc::clone(&left);
+            // Without a thread the others do its part.
+            env::spawn_thread("close", move || close_each(&left)).ok()
+        })
+        .collect();
+    close_each(&left);
+    let panics = closing.into_iter().filter_map(|thread| thread.join().err()).count();
+    if panics == 0 { Ok(()) } else { Err(CloseError::Panicked) }
+}
+
+fn close_each(left: &Mutex<Vec<Arc<Partition>>>) {
+    // The guard is gone before the work begins: others take theirs meanwhile.
+    while let Some(partition) = { left.lock().pop() } {
+        if partition.directory().is_offline() {
+            continue;
+        }
+        if let Err(error) = partition.lock().log.close() {
+            // The stop is not marked as clean then.
+            partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
+        }
+    }
+}
