@@ -80,6 +80,8 @@ struct Packed<'a> {
     record_limit: usize,
     at_end: bool,
     memory: GrowingPermit<'a>,
+    /// See [`RecordReader::counting_copies`].
+    copies: usize,
 }
 
 /// Hands each record of a batch to `look`, in order.
@@ -110,6 +112,7 @@ impl<'a> RecordReader<'a> {
                 record_limit: usize::MAX,
                 at_end: false,
                 memory: GrowingPermit::default(),
+                copies: 0,
             })),
         };
         Ok(Self { source, left: header.records_count, ended: false })
@@ -127,6 +130,15 @@ impl<'a> RecordReader<'a> {
     pub fn with_budget(mut self, budget: Option<&'a Arc<ByteBudget>>) -> Self {
         if let Source::Packed(packed) = &mut self.source {
             packed.memory = GrowingPermit::of(budget);
+        }
+        self
+    }
+
+    /// Counts also `copies` times all that is decompressed, for a caller who keeps it. One permit covers both: two could each be
+    /// within their limit, and never be granted together.
+    pub fn counting_copies(mut self, copies: usize) -> Self {
+        if let Source::Packed(packed) = &mut self.source {
+            packed.copies = copies;
         }
         self
     }
@@ -239,15 +251,15 @@ impl Packed<'_> {
     fn refill(&mut self) -> Result<(), ReadRecordError> {
         self.window.drain(..self.at);
         self.at = 0;
-        let held = self.stream.held_bytes_max(&self.window);
-        self.memory.cover(held.saturating_sub(HELD_BYTES_FREE))?;
+        let held = self.stream.held_bytes_max(&self.window).saturating_sub(HELD_BYTES_FREE);
+        self.memory.cover(held + self.copies * self.decompressed)?;
         let before = self.window.len();
         self.at_end = !self.stream.read_more(&mut self.window)?;
         self.decompressed += self.window.len() - before;
         if self.decompressed > self.limit {
             return Err(DecompressError::TooLarge { limit: self.limit }.into());
         }
-        Ok(())
+        Ok(self.memory.cover(held + self.copies * self.decompressed)?)
     }
 }
 

@@ -118,7 +118,7 @@ impl<'a> Record<'a> {
     }
 
     /// Its bytes behind its length.
-    pub(super) fn body_len(&self) -> usize {
+    fn body_len(&self) -> usize {
         let lens = [self.key, self.value].map(|field| nullable_len(field));
         1 + varlong_len(self.timestamp_delta)
             + varlong_len(self.offset_delta.into())

@@ -1,13 +1,16 @@
 //! Writes a batch anew: in the codec that the topic wants, with the offsets that it should have.
 
 use super::{BatchRejection, BatchRules};
-use crate::config::TimestampType;
+use crate::config::{Codec, TimestampType};
 use crate::env::GrowingPermit;
 use crate::log::batch::BatchHeader;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::compress::Compression;
 use crate::log::reader::ReadRecordError;
 use crate::types::Timestamp;
+
+/// The builder holds the records once as they are, and at most once more in the new codec.
+const COPIES: usize = 2;
 
 /// The same records and producer, in `compression`, at consecutive offsets.
 pub(super) fn rewrite(
@@ -28,12 +31,14 @@ pub(super) fn rewrite(
         producer_epoch: header.producer_epoch,
         base_sequence: header.base_sequence,
     });
-    let mut reader = rules.reader(header, records, rules.decompressed_bytes_max)?;
-    let mut memory = GrowingPermit::of(rules.memory.as_ref());
+    let mut reader =
+        rules.reader(header, records, rules.decompressed_bytes_max)?.counting_copies(COPIES);
+    let mut of_plain = GrowingPermit::of(rules.memory.as_ref());
+    if matches!(header.codec(), Ok(Codec::None)) {
+        of_plain.cover(COPIES * records.len()).map_err(ReadRecordError::Memory)?;
+    }
     while let Some(record) = reader.next() {
         let record = record?;
-        // The records once as they are, and at most once more in the new codec.
-        memory.cover(2 * (builder.len() + record.body_len())).map_err(ReadRecordError::Memory)?;
         let timestamp = header.base_timestamp.get().wrapping_add(record.timestamp_delta);
         let headers = record.headers.iter();
         builder.append_with_headers(Timestamp::new(timestamp), record.key, record.value, headers);

@@ -445,6 +445,32 @@ fn what_is_rewritten_counts_against_the_budget_while_it_is() {
 }
 
 #[test]
+fn with_half_of_the_budget_free_a_rewrite_is_done_or_refused_for_good() {
+    for codec in [Codec::None, Codec::Zstd, Codec::Lz4] {
+        let mut builder = BatchBuilder::new(template(codec));
+        builder.append(NOW, None, Some(&vec![0; 3 << 20]));
+        let batch = builder.build().unwrap();
+        let outcomes = [8, 13, 16, 32].map(|mib| {
+            let budget = ByteBudget::new(mib << 20);
+            let _of_others = budget.try_take(mib << 19).unwrap();
+            let compression = TargetCodec::Fixed(Codec::Snappy);
+            let rules = BatchRules {
+                compression,
+                memory: Some(budget),
+                max_message_bytes: 4 << 20,
+                ..rules()
+            };
+            check_batch(&batch, &rules, NOW).err()
+        });
+        assert!(!outcomes.contains(&Some(BatchRejection::NoMemory)), "{codec:?}: {outcomes:?}");
+        assert!(
+            matches!(outcomes, [Some(BatchRejection::TooLarge(_)), .., None]),
+            "{codec:?}: {outcomes:?}"
+        );
+    }
+}
+
+#[test]
 fn heavy_work_is_left_to_the_pool() {
     let rules = rules();
     for codec in CODECS {
