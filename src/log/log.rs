@@ -158,6 +158,10 @@ impl Log {
 
     /// Syncs all that was written, on this thread. Blocks; a failure is final.
     pub fn sync(&mut self) -> io::Result<()> {
+        if self.unsynced.active {
+            // A resting log that cannot be opened again gives no work, and is not synced for that.
+            self.active.log()?;
+        }
         let Some(work) = self.take_sync_work() else { return Ok(()) };
         work.files.iter().for_each(|file| file.begin_sync());
         work.files.iter().try_for_each(|file| file.sync())?;
