@@ -51,8 +51,6 @@ const BATCH_RECORDS: usize = 1_000;
 /// Produce requests each second, and the records in each.
 const RATE: u32 = 1_000;
 const BURST: usize = 20;
-/// In front of each comparison, so that the writeback of what was filled in is over.
-const REST: Duration = Duration::from_secs(3);
 
 #[derive(Parser)]
 struct Options {
@@ -67,6 +65,10 @@ struct Options {
     mib: u64,
     #[arg(long, default_value_t = 3)]
     rounds: u32,
+    /// In front of each comparison: within 20 s the log that was filled gives its reserved room back, which stalls a disk that is
+    /// mounted with `discard`, and would meet either side by chance.
+    #[arg(long, default_value_t = 25)]
+    rest_seconds: u64,
 }
 
 fn main() -> io::Result<()> {
@@ -87,7 +89,7 @@ fn main() -> io::Result<()> {
         ];
         create(&mut connection, &topic, &lazy)?;
         fill(&mut connection, &topic, options.mib << 20)?;
-        thread::sleep(REST);
+        thread::sleep(Duration::from_secs(options.rest_seconds));
         let (alone, beside) = {
             let alone = Load::during(&broker, || {
                 thread::sleep(Duration::from_secs(5));

@@ -14,11 +14,9 @@ use crate::log::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
 use crate::types::{Offset, Timestamp};
 
-/// Where producers wait for syncs, the output is sent to the disk in such pieces, as it comes about. Each of their syncs also waits
-/// for what the disk has taken from others: behind pieces of 4 MiB their p99 was four times as high as alone.
+/// Where producers wait for syncs, the output goes to the disk in such pieces, one at a time. Each of their syncs also waits for what
+/// the disk has taken from others: with 1 MiB in its queue their p99 was up to three times as high as alone.
 const PIECE_BYTES: usize = 64 << 10;
-/// After so many bytes the cleaner waits for the disk, so that a slow one has no more than that in its queue.
-const WRITE_BACK_BYTES: u64 = 1 << 20;
 
 /// Writes one segment, or more where it would get too large for one.
 pub(super) struct Output<'s> {
@@ -28,8 +26,6 @@ pub(super) struct Output<'s> {
     /// Batches of it that are not in its file yet.
     waiting: Vec<u8>,
     write_bytes: usize,
-    /// Bytes of the last segment that are through the disk's queue.
-    written_back: u64,
     /// Files to be synced.
     unsynced: Vec<Arc<dyn File>>,
     /// The segment being written has a marker.
@@ -52,7 +48,6 @@ impl<'s> Output<'s> {
             } else {
                 write_bytes
             },
-            written_back: 0,
             unsynced: Vec::new(),
             has_marker: false,
         };
@@ -142,7 +137,6 @@ impl<'s> Output<'s> {
         let mut active = ActiveSegment::new(segment, state, &self.source.settings, 0);
         active.log()?;
         self.segments.push(active);
-        self.written_back = 0;
         self.has_marker = false;
         Ok(())
     }
@@ -158,17 +152,13 @@ impl<'s> Output<'s> {
     fn write_waiting(&mut self) -> io::Result<()> {
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
         let position = segment.position - self.waiting.len() as u64;
-        segment.log()?.write_all_at(&self.waiting, position)?;
-        self.waiting.clear();
+        let log = segment.log()?;
         if self.source.has_syncs() {
-            let len = segment.position - self.written_back;
-            if len < WRITE_BACK_BYTES {
-                segment.log()?.begin_sync();
-            } else {
-                segment.log()?.write_back(self.written_back, len)?;
-                self.written_back = segment.position;
-            }
+            write_piece_by_piece(log.as_ref(), &self.waiting, position)?;
+        } else {
+            log.write_all_at(&self.waiting, position)?;
         }
+        self.waiting.clear();
         if segment.has_many_unsaved_entries() {
             segment.save_index()?;
         }
@@ -187,6 +177,19 @@ impl<'s> Output<'s> {
         }
         Ok(())
     }
+}
+
+/// Waits for the disk behind each piece that is complete. Pieces end at multiples of their size, so that no page is written twice.
+fn write_piece_by_piece(log: &dyn File, mut bytes: &[u8], mut position: u64) -> io::Result<()> {
+    let piece_bytes = PIECE_BYTES as u64;
+    while let Some((part, rest)) =
+        bytes.split_at_checked((piece_bytes - position % piece_bytes) as usize)
+    {
+        log.write_all_at(part, position)?;
+        (bytes, position) = (rest, position + part.len() as u64);
+        log.write_back(position - piece_bytes, piece_bytes)?;
+    }
+    log.write_all_at(bytes, position)
 }
 
 /// Removes the files of segments that are in no log.
