@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::aborted_writer::AbortedWriter;
+use super::batch_start::StartScan;
 use super::format::aborted_index::AbortedEntry;
 use super::format::offset_index::{self, OffsetEntry};
 use super::format::time_index::{self, TimeEntry};
@@ -195,7 +196,8 @@ impl ActiveSegment {
         if let Some(known) = self.first_timestamp {
             return Ok(known);
         }
-        let first = self.segment.scan_from_start(self.position)?.next()?;
+        let first =
+            StartScan::new(self.segment.files.open(FileKind::Log)?, 0, self.position).next()?;
         let timestamp = first.map_or(Timestamp::NONE, |start| start.max_timestamp);
         Ok(*self.first_timestamp.insert(timestamp))
     }

@@ -38,6 +38,13 @@ impl BatchStart {
         self.position + self.size
     }
 
+    /// All of the batch, from the file that it was found in. Blocks.
+    pub(super) fn read_batch(&self, file: &dyn File) -> io::Result<Vec<u8>> {
+        let mut batch = vec![0; usize::try_from(self.size).map_err(io::Error::other)?];
+        file.read_at(&mut batch, self.position)?;
+        Ok(batch)
+    }
+
     /// Reads the start of the batch that begins with `bytes`, which need not be all of it: [`HEADER_LEN`] bytes are
     /// enough. `None` if no batch can begin like this, or too few bytes are there.
     pub(super) fn parse(bytes: &[u8], position: u64) -> Option<Self> {
@@ -104,6 +111,11 @@ impl StartScan {
     ) -> Self {
         let block_len = BLOCK_BYTES_MIN;
         Self { file, access, position, end, block: Vec::new(), block_position: 0, block_len }
+    }
+
+    /// What is scanned.
+    pub(super) fn file(&self) -> &Arc<dyn File> {
+        &self.file
     }
 
     /// Where the next batch begins, or would begin.

@@ -8,7 +8,6 @@
 use std::io;
 use std::path::Path;
 
-use super::access::Access;
 use super::found::FoundSegment;
 use super::log::Unsynced;
 use super::marker::read_marker;
@@ -42,7 +41,6 @@ impl Recovery<'_> {
             } else {
                 put_empty_index(&found.segment, &self.directory, &mut self.unsynced)?;
             }
-            found.segment.files.close();
             self.sync_if_many_are_open()?;
         }
         Ok(())
@@ -62,7 +60,7 @@ impl Recovery<'_> {
             return Ok(None);
         };
         let before = Offset::new(epoch.start.get() - 1);
-        let mut scan = first.scan_from(before, first_len, Access::Blocking)?;
+        let mut scan = first.scan_once(before, first_len)?;
         let mut last = None;
         while let Some(start) = scan.next()?.filter(|start| start.base_offset < epoch.start) {
             last = Some(start);
@@ -90,15 +88,13 @@ pub(super) fn have_seen_markers(producers: &Producers) -> bool {
 }
 
 fn has_abort_marker(segment: &Segment, len: u64) -> io::Result<bool> {
-    let log = segment.files.open(FileKind::Log)?;
-    let mut scan = segment.scan_from_start(len)?;
+    let mut scan = segment.scan_once(segment.base, len)?;
     while let Some(start) = scan.next()? {
         let Some(header) = start.header.filter(|header| header.is_control()) else { continue };
         if start.size > MARKER_BYTES_MAX {
             continue;
         }
-        let mut batch = vec![0; start.size as usize];
-        log.read_at(&mut batch, start.position)?;
+        let batch = start.read_batch(scan.file().as_ref())?;
         if read_marker(&header, &batch).is_some_and(|marker| marker.outcome == Outcome::Abort) {
             return Ok(true);
         }

@@ -2,13 +2,12 @@
 
 use std::io;
 
-use super::access::Access;
 use super::batch::BatchHeader;
-use super::batch_start::{BatchStart, StartScan};
-use super::segment::{FileKind, Segment};
+use super::batch_start::BatchStart;
 use super::stored_records::first_record;
 use super::view::LogView;
 use crate::config::TimestampType;
+use crate::env::File;
 use crate::types::{Offset, Timestamp};
 
 /// Batches without a record that counts (ends of transactions, what compaction has left) that are passed before giving up.
@@ -34,12 +33,12 @@ impl LogView {
                 // The active segment may have no file before its first batch.
                 continue;
             }
-            let mut scan = scan_once(segment, from, end)?;
+            let mut scan = segment.scan_once(from, end)?;
             while let Some(start) = scan.next()? {
                 if start.last_offset < from {
                     continue;
                 }
-                let time = time_in(segment, &start, from)?;
+                let time = time_in(scan.file().as_ref(), &start, from)?;
                 looks += 1;
                 if time.is_some() || looks == LOOKS_MAX {
                     return Ok(time.filter(|time| *time > Timestamp::NONE));
@@ -50,16 +49,8 @@ impl LogView {
     }
 }
 
-/// As [`Segment::scan_from`], with files that nobody else will need soon.
-fn scan_once(segment: &Segment, offset: Offset, end: u64) -> io::Result<StartScan> {
-    let open_index = || segment.files.open_once(FileKind::OffsetIndex);
-    let floor = segment.index.offset_floor(offset, Access::Blocking, open_index)?;
-    let position = floor.map_or(0, |entry| u64::from(entry.position));
-    Ok(StartScan::new(segment.files.open_once(FileKind::Log)?, position, end))
-}
-
 /// Timestamp of the first record of a batch at or after `from`; `None` if it has no such record.
-fn time_in(segment: &Segment, start: &BatchStart, from: Offset) -> io::Result<Option<Timestamp>> {
+fn time_in(log: &dyn File, start: &BatchStart, from: Offset) -> io::Result<Option<Timestamp>> {
     if let Some(header) = &start.header {
         if header.is_control() {
             return Ok(None);
@@ -71,9 +62,7 @@ fn time_in(segment: &Segment, start: &BatchStart, from: Offset) -> io::Result<Op
             return Ok(Some(header.base_timestamp));
         }
     }
-    let mut batch = vec![0; usize::try_from(start.size).map_err(io::Error::other)?];
-    segment.files.open_once(FileKind::Log)?.read_at(&mut batch, start.position)?;
-    let hit = first_record(&batch, |offset, _| offset >= from)?;
+    let hit = first_record(&start.read_batch(log)?, |offset, _| offset >= from)?;
     Ok(hit.map(|(_, timestamp)| timestamp))
 }
 

@@ -125,9 +125,6 @@ impl<'a> Recovery<'a> {
         let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
         self.snapshots.remove_stray(&bases.collect(), ended.log_end)?;
         let snapshot_at = self.snapshots.newest_up_to(ended.log_end);
-        for segment in &sealed {
-            segment.files.close();
-        }
         ended.active.rest()?;
         let Ended { active, log_end, .. } = ended;
         Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at })

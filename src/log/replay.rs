@@ -3,12 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
-use super::access::Access;
 use super::active::ActiveSegment;
 use super::marker::read_marker;
 use super::producers::Producers;
 use super::recovery::Recovery;
-use super::segment::{FileKind, Segment};
+use super::segment::Segment;
 use crate::types::Offset;
 
 impl Recovery<'_> {
@@ -53,7 +52,6 @@ impl Recovery<'_> {
             self.snapshots.load(at, now, self.args.producer_id_expiration_ms)?;
         for (segment, len) in segments {
             from = replay(segment, len, from, at, &mut producers)?.max(from);
-            segment.files.close();
         }
         producers.expire(now, self.args.producer_id_expiration_ms);
         Ok(producers)
@@ -72,15 +70,11 @@ fn replay(
     if len == 0 || from >= to {
         return Ok(end);
     }
-    let log = segment.files.open(FileKind::Log)?;
-    let mut scan = segment.scan_from(from, len, Access::Blocking)?;
+    let mut scan = segment.scan_once(from, len)?;
     while let Some(start) = scan.next()?.filter(|start| start.base_offset < to) {
         let Some(header) = start.header.filter(|_| start.last_offset >= from) else { continue };
-        let mut batch = Vec::new();
-        if header.is_control() {
-            batch.resize(start.size as usize, 0);
-            log.read_at(&mut batch, start.position)?;
-        }
+        let batch =
+            if header.is_control() { start.read_batch(scan.file().as_ref())? } else { Vec::new() };
         producers.apply(&header, read_marker(&header, &batch));
         end = start.last_offset.plus(1);
     }

@@ -362,11 +362,6 @@ impl Segment {
         }
     }
 
-    /// The starts of all batches up to `end`. Blocks.
-    pub(super) fn scan_from_start(&self, end: u64) -> io::Result<StartScan> {
-        Ok(StartScan::new(self.files.open(FileKind::Log)?, 0, end))
-    }
-
     /// The segment's `.log`.
     pub(super) fn open_log(&self, access: Access) -> io::Result<Arc<dyn File>> {
         self.files.open_for(access, FileKind::Log)
@@ -401,6 +396,18 @@ impl Segment {
         let floor = self.index.offset_floor(offset, access, open_index)?;
         let position = floor.map_or(0, |entry| u64::from(entry.position));
         Ok(StartScan::with_access(access, self.open_log(access)?, position, end))
+    }
+
+    /// As [`Segment::scan_from`], for one look: through a descriptor that goes with the scan. From the base on the index is not
+    /// asked. Blocks.
+    pub(super) fn scan_once(&self, offset: Offset, end: u64) -> io::Result<StartScan> {
+        let mut position = 0;
+        if offset > self.base {
+            let open_index = || self.files.open_once(FileKind::OffsetIndex);
+            let floor = self.index.offset_floor(offset, Access::Blocking, open_index)?;
+            position = floor.map_or(0, |entry| u64::from(entry.position));
+        }
+        Ok(StartScan::new(self.files.open_once(FileKind::Log)?, position, end))
     }
 
     /// Largest timestamp of a sealed segment, from its closing time index entry. Blocks the first time.

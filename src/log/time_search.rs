@@ -95,8 +95,7 @@ fn find_record(
     start: &BatchStart,
     is_hit: impl Fn(Offset, Timestamp) -> bool,
 ) -> io::Result<Option<OffsetAtTime>> {
-    let mut batch = vec![0; usize::try_from(start.size).map_err(io::Error::other)?];
-    segment.files.open(FileKind::Log)?.read_at(&mut batch, start.position)?;
+    let batch = start.read_batch(segment.open_log(Access::Blocking)?.as_ref())?;
     let hit = first_record(&batch, is_hit)?;
     Ok(hit.map(|(offset, timestamp)| OffsetAtTime {
         offset,

@@ -107,9 +107,8 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
             segment_facts.largest = segment.largest_timestamp()?.timestamp;
         }
         if dirty && settings.max_compaction_lag_ms < i64::MAX {
-            let first = segment.scan_from_start(segment.sealed_len)?.next()?;
+            let first = segment.scan_once(segment.base, segment.sealed_len)?.next()?;
             segment_facts.first_batch = first.map_or(Timestamp::NONE, |first| first.max_timestamp);
-            segment.files.close();
         }
         facts.push(segment_facts);
     }

@@ -10,7 +10,6 @@ use super::CleanError;
 use super::last_records::{LastRecord, LastRecords};
 use crate::config::{Durability, TopicSettings};
 use crate::env::Env;
-use crate::log::access::Access;
 use crate::log::batch_reader::BatchReader;
 use crate::log::log::Log;
 use crate::log::scan::StoredBatch;
@@ -93,15 +92,9 @@ impl<'s> SegmentScan<'s> {
         from: Offset,
         mut read_bytes: usize,
     ) -> Result<Self, CleanError> {
-        let scan = if from > segment.base {
-            segment.scan_from(from, segment.sealed_len, Access::Blocking)
-        } else {
-            segment.scan_from_start(segment.sealed_len)
-        };
-        let position = scan.map_err(CleanError::of_read)?.position();
-        // The cleaner reads through a descriptor of its own, which goes with the scan: consumers keep their read-ahead.
-        segment.files.close();
-        let file = segment.files.open_once(FileKind::Log).map_err(CleanError::of_read)?;
+        // A descriptor of the cleaner's own: consumers keep their read-ahead.
+        let scan = segment.scan_once(from, segment.sealed_len).map_err(CleanError::of_read)?;
+        let (file, position) = (Arc::clone(scan.file()), scan.position());
         if source.has_syncs() {
             file.stop_reading_ahead();
             read_bytes = read_bytes.min(READ_BYTES_BESIDE_SYNCS);
