@@ -202,17 +202,8 @@ impl File for DiskFile {
     }
 
     fn write_both_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
-        let mut left = &mut [io::IoSlice::new(head), io::IoSlice::new(body)][..];
-        let (mut at, end) = (position, position + (head.len() + body.len()) as u64);
-        while at < end {
-            let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, left, at))?;
-            if written == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
-            }
-            io::IoSlice::advance_slices(&mut left, written);
-            at += written as u64;
-        }
-        Ok(())
+        let parts = &mut [io::IoSlice::new(head), io::IoSlice::new(body)];
+        write_all_parts(parts, position, |left, at| rustix::io::pwritev(&self.0, left, at))
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -309,9 +300,43 @@ impl File for DiskFile {
     }
 }
 
+/// Goes on with `write`, a `pwritev`, until all of `left` lies from `at` on.
+fn write_all_parts(
+    mut left: &mut [io::IoSlice<'_>],
+    mut at: u64,
+    mut write: impl FnMut(&[io::IoSlice<'_>], u64) -> Result<usize, Errno>,
+) -> io::Result<()> {
+    while left.iter().any(|part| !part.is_empty()) {
+        let written = rustix::io::retry_on_intr(|| write(left, at))?;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        io::IoSlice::advance_slices(&mut left, written);
+        at += written as u64;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_writes_of_every_length_leave_each_byte_in_its_place() {
+        for most in 0..=9 {
+            let mut file = *b"............";
+            let parts = &mut [io::IoSlice::new(b"head"), io::IoSlice::new(b"body")];
+            let written = write_all_parts(parts, 2, |left, at| {
+                let bytes: Vec<u8> =
+                    left.iter().flat_map(|part| part.to_vec()).take(most).collect();
+                file[at as usize..][..bytes.len()].copy_from_slice(&bytes);
+                Ok(bytes.len())
+            });
+            let expected =
+                if most == 0 { Err(io::ErrorKind::WriteZero) } else { Ok(*b"..headbody..") };
+            assert_eq!(written.map(|()| file).map_err(|error| error.kind()), expected);
+        }
+    }
 
     #[test]
     fn what_was_written_is_cached_and_what_is_not_there_is_not() {
