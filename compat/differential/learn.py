@@ -79,6 +79,18 @@ def entered(world, batch, place, error):
             (producer.refused.add if error else producer.refused.discard)(place)
 
 
+def cut(world, request, kafka, highwater):
+    world.cut |= {(topic["Name"], part["PartitionIndex"]) for topic in kafka["Topics"] for part in topic["Partitions"]
+                  if not part["ErrorCode"] and part["LowWatermark"] > 0}
+
+
+def marked(world, request, kafka, highwater):
+    """Markers that no coordinator has sent."""
+    if any(not part["ErrorCode"] for marker in kafka["Markers"] for topic in marker["Topics"] for part in topic["Partitions"]):
+        world.has_foreign_marker |= any(producer.id == marker["ProducerId"] and marker["ProducerEpoch"] > producer.epoch
+                                        for marker in request.value["Markers"] for producer in world.producers)
+
+
 def initialised(world, request, kafka, highwater):
     producer = world.producer(request.value["TransactionalId"])
     if producer and not kafka["ErrorCode"] and not highwater["ErrorCode"]:
@@ -149,4 +161,4 @@ def same_or_pair(kafka, highwater):
 
 LEARNT = {"CreateTopics": created, "Metadata": described, "DeleteTopics": removed, "CreatePartitions": grown, "Produce": produced,
           "InitProducerId": initialised, "EndTxn": ended, "JoinGroup": joined, "LeaveGroup": left, "ConsumerGroupHeartbeat": beaten,
-          "Fetch": fetched}
+          "Fetch": fetched, "DeleteRecords": cut, "WriteTxnMarkers": marked}

@@ -29,18 +29,6 @@ def for_fetch(world, value):
     return told
 
 
-def note_cuts(world, value):
-    world.cut |= {(topic["Name"], part["PartitionIndex"]) for topic in value["Topics"] or () for part in topic["Partitions"] or ()
-                  if part["Offset"] != 0}
-    return []
-
-
-def note_markers(world, value):
-    world.has_foreign_marker |= any(producer.id == marker["ProducerId"] and marker["ProducerEpoch"] > producer.epoch
-                                    for marker in value["Markers"] or () for producer in world.producers)
-    return []
-
-
 def in_transactions(world, _):
     return [FOREIGN_MARKER] if world.has_foreign_marker else []
 
@@ -75,5 +63,5 @@ def in_groups(world, value):
     return [TIE] if group.had_tie or group.has_tie(replace(known, assignor=value["ServerAssignor"] or known.assignor)) else []
 
 
-LEFT = {"Fetch": for_fetch, "Produce": in_logs, "ConsumerGroupHeartbeat": in_groups, "DeleteRecords": note_cuts,
-        "WriteTxnMarkers": note_markers, "ListTransactions": in_transactions, "DescribeTransactions": in_transactions}
+LEFT = {"Fetch": for_fetch, "Produce": in_logs, "ConsumerGroupHeartbeat": in_groups, "ListTransactions": in_transactions,
+        "DescribeTransactions": in_transactions}
