@@ -84,7 +84,7 @@ fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), CommandErr
         .iter()
         .filter(|entry| entry.name.contains(pattern))
         .filter(|entry| !arguments.set_only || given(&settings, entry).is_some())
-        .map(|entry| [entry.name.to_owned(), value(entry), origin(&settings, entry)])
+        .map(|entry| [entry.name.to_string(), value(entry), origin(&settings, entry)])
         .collect();
     Ok(columns(out, &rows)?)
 }
@@ -100,10 +100,10 @@ fn value(entry: &DescribedConfig) -> String {
 
 /// What was given for a setting; for one of topics or groups, what was given for the broker setting behind it.
 fn given<'a>(settings: &'a BrokerSettings, entry: &DescribedConfig) -> Option<&'a StaticValue> {
-    let row = table::topic(entry.name).or_else(|| table::group(entry.name));
+    let row = table::topic(&entry.name).or_else(|| table::group(&entry.name));
     let behind = row.map(Setting::synonyms).unwrap_or_default();
-    let names = std::iter::once(&entry.name).chain(behind);
-    names.copied().find_map(|name| settings.statics.get(name))
+    let mut names = std::iter::once(&*entry.name).chain(behind.iter().copied());
+    names.find_map(|name| settings.statics.get(name))
 }
 
 fn origin(settings: &BrokerSettings, entry: &DescribedConfig) -> String {

@@ -1,6 +1,9 @@
 //! Settings as DescribeConfigs shows them: value in force, where it comes from, what else there would be (Kafka's
 //! `ConfigHelper`).
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
 use super::layers::{Layers, Overrides, Source};
 use super::load::shown;
 use super::setting::{Kind, Setting, Status};
@@ -11,7 +14,7 @@ use super::value::Value;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
     /// Its key.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The value in force; `None` for null and for secrets.
     pub value: Option<String>,
     /// Where the value comes from.
@@ -22,17 +25,17 @@ pub struct DescribedConfig {
     pub sensitive: bool,
     /// Every value there is, the one in force first; the default only if there is one.
     pub synonyms: Vec<Synonym>,
-    /// Its type.
-    pub kind: Kind,
-    /// One or two sentences.
-    pub doc: &'static str,
+    /// Its type; `None` for a key that nobody knows.
+    pub kind: Option<Kind>,
+    /// One or two sentences, for a key of the table.
+    pub doc: Option<&'static str>,
 }
 
 /// A value that a setting has or would have without the ones before it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The key it is set under.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The value; `None` for secrets.
     pub value: Option<String>,
     /// Where it comes from.
@@ -90,6 +93,7 @@ fn group_setting(
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     table::broker_settings()
         .map(|row| described(row, layers.value(row), broker_synonyms(layers, row.name)))
+        .chain(beyond_the_table(layers, layers.broker.keys().chain(layers.cluster.keys())))
         .collect()
 }
 
@@ -101,7 +105,42 @@ pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
         let synonyms = vec![synonym(row, &value, Source::DynamicDefault)];
         Some(described(row, Some(value), synonyms))
     })
+    .chain(beyond_the_table(Layers { broker: &Overrides::new(), ..layers }, layers.cluster.keys()))
     .collect()
+}
+
+/// Those of `keys` that are set for one listener, or for a plug-in. A value of unknown type may be a secret, and is not shown.
+fn beyond_the_table<'k>(
+    layers: Layers<'_>,
+    keys: impl Iterator<Item = &'k String>,
+) -> Vec<DescribedConfig> {
+    let keys: BTreeSet<_> = keys.filter(|key| table::broker(key).is_none()).collect();
+    let describe = |key: &String| {
+        let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        let row = of_listener.and_then(|(_, name)| table::broker(name));
+        let sensitive = row.is_none_or(Setting::is_sensitive);
+        let places =
+            [(layers.broker, Source::DynamicBroker), (layers.cluster, Source::DynamicDefault)];
+        let set = places.into_iter().filter_map(|(overrides, source)| {
+            let value = Some(overrides.get(key)?).filter(|_| !sensitive).cloned();
+            Some(Synonym { name: key.clone().into(), value, source })
+        });
+        let behind = row.into_iter().flat_map(|row| broker_synonyms(layers, row.name));
+        let synonyms: Vec<_> = set.chain(behind).collect();
+        let Synonym { name, value, source } = synonyms.first()?.clone();
+        let kind = row.map(|row| row.kind);
+        Some(DescribedConfig {
+            name,
+            value,
+            source,
+            read_only: true,
+            sensitive,
+            synonyms,
+            kind,
+            doc: None,
+        })
+    };
+    keys.into_iter().filter_map(describe).collect()
 }
 
 fn described(
@@ -110,14 +149,14 @@ fn described(
     synonyms: Vec<Synonym>,
 ) -> DescribedConfig {
     DescribedConfig {
-        name: row.name,
+        name: row.name.into(),
         value: value.and_then(|value| shown(row, &value)),
         source: synonyms.first().map_or(Source::Default, |first| first.source),
         read_only: row.is_read_only(),
         sensitive: row.is_sensitive(),
         synonyms,
-        kind: row.kind,
-        doc: row.doc,
+        kind: Some(row.kind),
+        doc: Some(row.doc),
     }
 }
 
@@ -150,7 +189,7 @@ fn broker_synonyms(layers: Layers<'_>, name: &str) -> Vec<Synonym> {
 }
 
 fn synonym(row: &'static Setting, value: &Value, source: Source) -> Synonym {
-    Synonym { name: row.name, value: shown(row, value), source }
+    Synonym { name: row.name.into(), value: shown(row, value), source }
 }
 
 /// What a setting does here, for people.

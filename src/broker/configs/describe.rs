@@ -64,7 +64,7 @@ impl Broker {
         let all = self.all_configs(image, &asked.resource)?;
         let keys = asked.keys.as_deref().unwrap_or_default();
         let wanted =
-            |entry: &DescribedConfig| keys.is_empty() || keys.iter().any(|k| k == entry.name);
+            |entry: &DescribedConfig| keys.is_empty() || keys.iter().any(|k| *k == entry.name);
         Ok(all.into_iter().filter(wanted).collect())
     }
 

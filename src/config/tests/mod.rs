@@ -418,7 +418,7 @@ fn described_topics_show_where_each_value_comes_from() {
     let all = describe_topic(started.layers(&none, &cluster), &overrides(&[("flush.ms", "5")]));
     let find = |name: &str| all.iter().find(|entry| entry.name == name).unwrap();
     let sources = |name: &str| -> Vec<(&str, Source)> {
-        find(name).synonyms.iter().map(|synonym| (synonym.name, synonym.source)).collect()
+        find(name).synonyms.iter().map(|synonym| (&*synonym.name, synonym.source)).collect()
     };
     assert_eq!(find("flush.ms").value.as_deref(), Some("5"));
     assert_eq!(sources("flush.ms"), [("flush.ms", Source::Topic)]);
@@ -430,6 +430,25 @@ fn described_topics_show_where_each_value_comes_from() {
     assert_eq!(find("segment.bytes").source, Source::Default);
     assert_eq!(find("segment.bytes").value.as_deref(), Some("1073741824"));
     assert!(all.iter().all(|entry| entry.name != "internal.segment.bytes"));
+}
+
+/// As Kafka's `ConfigCommandIntegrationTest` expects them.
+#[test]
+fn keys_of_listeners_and_plug_ins_are_listed_without_what_may_be_secret() {
+    for (key, shown) in [
+        ("invalid", None),
+        ("listener.name.internal.ssl.keystore.password", None),
+        ("listener.name.internal.ssl.truststore.type", Some("PKCS12")),
+    ] {
+        let all =
+            describe_broker(settings("").layers(&overrides(&[(key, "PKCS12")]), &Overrides::new()));
+        let entry = all.iter().find(|entry| entry.name == key).expect(key);
+        assert_eq!((entry.value.as_deref(), entry.sensitive), (shown, shown.is_none()), "{key}");
+        assert_eq!(
+            (entry.synonyms[0].value.as_deref(), entry.source),
+            (shown, Source::DynamicBroker)
+        );
+    }
 }
 
 #[test]

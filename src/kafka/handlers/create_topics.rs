@@ -105,7 +105,7 @@ fn with_created(
 
 fn config(described: &DescribedConfig) -> CreatableTopicConfigs {
     CreatableTopicConfigs::default()
-        .with_name(codec::text(described.name))
+        .with_name(codec::text(&described.name))
         .with_value(codec::optional_text(described.value.as_deref()))
         .with_read_only(described.read_only)
         .with_config_source(described.source.wire_code())

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::Broker;
 use crate::broker::configs::{DescribeConfigError, ResourceName, ResourceToDescribe, ResourceType};
-use crate::config::{DescribedConfig, Synonym};
+use crate::config::{DescribedConfig, Kind, Synonym};
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec};
 
 /// Topics that are described on the async thread, at about 50 microseconds each.
@@ -22,6 +22,9 @@ const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// What a topic takes in the answer, with documentation and synonyms. A broker takes ten times as much.
 const TOPIC_BYTES: usize = 16 * 1024;
 const BROKER_BYTES: usize = 10 * TOPIC_BYTES;
+
+/// `ConfigType.UNKNOWN`.
+const UNKNOWN_TYPE: i8 = 0;
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 4;
@@ -143,7 +146,7 @@ impl Show {
 
     fn config(&self, config: &DescribedConfig) -> DescribeConfigsResourceResult {
         let shown = DescribeConfigsResourceResult::default()
-            .with_name(StrBytes::from_static_str(config.name))
+            .with_name(codec::text(&config.name))
             .with_value(codec::optional_text(config.value.as_deref()))
             .with_read_only(config.read_only)
             .with_config_source(config.source.wire_code())
@@ -153,15 +156,17 @@ impl Show {
         } else {
             shown
         };
-        let shown = if self.kind { shown.with_config_type(config.kind.wire_code()) } else { shown };
-        let documentation = self.documentation.then(|| StrBytes::from_static_str(config.doc));
+        let kind = config.kind.map_or(UNKNOWN_TYPE, Kind::wire_code);
+        let shown = if self.kind { shown.with_config_type(kind) } else { shown };
+        let documentation =
+            config.doc.filter(|_| self.documentation).map(StrBytes::from_static_str);
         shown.with_documentation(documentation)
     }
 }
 
 fn synonym(synonym: &Synonym) -> DescribeConfigsSynonym {
     DescribeConfigsSynonym::default()
-        .with_name(StrBytes::from_static_str(synonym.name))
+        .with_name(codec::text(&synonym.name))
         .with_value(codec::optional_text(synonym.value.as_deref()))
         .with_source(synonym.source.wire_code())
 }
