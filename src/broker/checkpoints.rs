@@ -11,12 +11,13 @@ use crate::log::LogStartCheckpoint;
 use crate::storage::{Checkpoint, OffsetCheckpoint};
 use crate::types::Offset;
 
-/// All of a directory. The cleaner and the mover write theirs as well.
+/// All of a directory. The cleaner and the mover write theirs as well. Recovery points come last, so that syncs under way reach
+/// the interim snapshots meanwhile.
 pub(super) const CHECKPOINTS: [Checkpoint; 4] = [
-    Checkpoint::RecoveryPoint,
     Checkpoint::LogStart,
     Checkpoint::HighWatermark,
     Checkpoint::Cleaner,
+    Checkpoint::RecoveryPoint,
 ];
 
 impl PartitionRegistry {
@@ -31,6 +32,18 @@ impl PartitionRegistry {
             return Ok(());
         }
         directory.write_checkpoint(kind, &self.collect_checkpoint(directory, kind))
+    }
+
+    /// Lets the recovery of each log of `directory` begin where it ends now. Blocks.
+    pub(super) fn take_interim_snapshots(&self, directory: &Arc<DataDirectory>) {
+        let partitions = self.open_partitions();
+        for partition in partitions.iter().filter(|p| Arc::ptr_eq(&p.directory(), directory)) {
+            let mut appender = partition.lock();
+            if !partition.is_retired() && appender.log.wants_interim_snapshot() {
+                partition.unprepare();
+                appender.log.take_interim_snapshot();
+            }
+        }
     }
 
     /// Of a lost checkpoint nothing is known but of the logs that were opened since. One without the others would tell the next

@@ -122,6 +122,7 @@ impl Broker {
         if directory.is_offline() || !directory.take_changed() {
             return;
         }
+        self.partitions.take_interim_snapshots(directory);
         for kind in CHECKPOINTS {
             if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
                 tracing::warn!(checkpoint = kind.file_name(), %error, "checkpoint not written");

@@ -14,6 +14,10 @@ use crate::env::File;
 #[derive(Debug, Default)]
 pub(super) struct AbortedWriter {
     opened: Option<Opened>,
+    /// Its name may not be on disk yet.
+    is_new: bool,
+    /// An entry was added since the last sync.
+    is_unsynced: bool,
 }
 
 #[derive(Debug)]
@@ -21,10 +25,6 @@ struct Opened {
     file: Arc<dyn File>,
     /// Bytes of the entries that count.
     len: u64,
-    /// Its name may not be on disk yet.
-    is_new: bool,
-    /// An entry was added since the last sync.
-    is_unsynced: bool,
 }
 
 /// What is to be synced.
@@ -38,20 +38,35 @@ pub(super) struct UnsyncedAborted {
 impl AbortedWriter {
     /// Writes the next entry, creating the file with the first one. It is to be kept or cut off.
     pub(super) fn write(&mut self, files: &SegmentFiles, entry: &AbortedEntry) -> io::Result<()> {
+        let opened = self.open(files)?;
+        opened.file.write_all_at(&entry.encode(), opened.len)
+    }
+
+    fn open(&mut self, files: &SegmentFiles) -> io::Result<&Opened> {
         if self.opened.is_none() {
             let file = files.open_or_create(FileKind::TransactionIndex)?;
             let len = file.len()?;
-            self.opened = Some(Opened { file, len, is_new: len == 0, is_unsynced: false });
+            self.is_new |= len == 0;
+            self.opened = Some(Opened { file, len });
         }
-        let opened = self.opened.as_ref().expect("just opened");
-        opened.file.write_all_at(&entry.encode(), opened.len)
+        Ok(self.opened.as_ref().expect("just opened"))
+    }
+
+    /// Closes the file; a sync that it is owed is not forgotten.
+    pub(super) fn rest(&mut self) {
+        self.opened = None;
+    }
+
+    /// Opens the file again if it is owed a sync.
+    pub(super) fn wake(&mut self, files: &SegmentFiles) -> io::Result<()> {
+        if self.is_unsynced { self.open(files).map(drop) } else { Ok(()) }
     }
 
     /// The marker of the entry that was written last is in the log.
     pub(super) fn keep(&mut self) {
         if let Some(opened) = &mut self.opened {
             opened.len += ENTRY_LEN as u64;
-            opened.is_unsynced = true;
+            self.is_unsynced = true;
         }
     }
 
@@ -62,9 +77,9 @@ impl AbortedWriter {
 
     /// What must be synced for the entries since the last call.
     pub(super) fn take_unsynced(&mut self) -> Option<UnsyncedAborted> {
-        let opened = self.opened.as_mut().filter(|opened| opened.is_unsynced)?;
-        opened.is_unsynced = false;
-        let is_new = std::mem::take(&mut opened.is_new);
+        let opened = self.opened.as_ref().filter(|_| self.is_unsynced)?;
+        self.is_unsynced = false;
+        let is_new = std::mem::take(&mut self.is_new);
         Some(UnsyncedAborted { file: Arc::clone(&opened.file), is_new })
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::aborted_writer::AbortedWriter;
-use super::batch_start::StartScan;
+use super::batch_start::{BatchStart, StartScan};
 use super::format::aborted_index::AbortedEntry;
 use super::format::offset_index::{self, OffsetEntry};
 use super::format::time_index::{self, TimeEntry};
@@ -99,6 +99,16 @@ pub(super) struct Incoming {
     pub(super) max_timestamp: Timestamp,
 }
 
+impl From<&BatchStart> for Incoming {
+    fn from(start: &BatchStart) -> Self {
+        Self {
+            size: start.size,
+            last_offset: start.last_offset,
+            max_timestamp: start.max_timestamp,
+        }
+    }
+}
+
 impl ActiveSegment {
     /// `random` decides how much earlier than `segment.ms` it rolls.
     pub(super) fn new(
@@ -140,6 +150,7 @@ impl ActiveSegment {
     pub(super) fn log(&mut self) -> io::Result<&Arc<dyn File>> {
         if self.log.is_none() {
             let files = &self.segment.files;
+            self.aborted.wake(files)?;
             let file =
                 if self.created { files.open(FileKind::Log) } else { files.create(FileKind::Log) };
             self.log = Some(file?);
@@ -159,14 +170,17 @@ impl ActiveSegment {
             return Ok(false);
         }
         let segment_bytes = u64::try_from(settings.segment_bytes).unwrap_or(0);
-        if self.position + incoming.size > segment_bytes {
-            return Ok(true);
-        }
-        if incoming.last_offset.get() - self.segment.base.get() > i64::from(i32::MAX) {
+        if self.position + incoming.size > segment_bytes || !self.can_index(incoming) {
             return Ok(true);
         }
         Ok(self.index_is_full(settings)
             || self.is_too_old(incoming.max_timestamp, settings, now)?)
+    }
+
+    /// Positions and offsets of index entries have 31 bits.
+    pub(super) fn can_index(&self, incoming: &Incoming) -> bool {
+        let reach = incoming.last_offset.get() - self.segment.base.get();
+        self.position + incoming.size <= i32::MAX as u64 && reach <= i64::from(i32::MAX)
     }
 
     fn is_too_old(
@@ -346,9 +360,16 @@ impl ActiveSegment {
     pub(super) fn rest(&mut self) -> io::Result<()> {
         self.release_reserve()?;
         self.log = None;
-        self.aborted = AbortedWriter::default();
+        self.aborted.rest();
         self.segment.files.close();
         Ok(())
+    }
+
+    /// Closes what was opened for a segment that nothing is appended to now.
+    pub(super) fn close_if_resting(&self) {
+        if self.log.is_none() {
+            self.segment.files.close();
+        }
     }
 
     /// Makes the files complete, as they stay once the segment is sealed or closed. The files to be synced.

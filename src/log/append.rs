@@ -207,6 +207,7 @@ impl Log {
         self.active.segment.files.close();
         self.segments = Arc::new(SegmentList::new(sealed, next));
         self.active = active;
+        self.interim.covered_bytes = 0;
         self.tail.clear();
         self.unsynced.files.extend(finished);
         self.unsynced.directories.push(self.directory.to_path_buf());

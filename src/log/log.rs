@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::active::ActiveSegment;
 use super::append::AppendError;
 use super::epochs::Epochs;
+use super::interim::Interim;
 use super::joins::{JoinGuard, StaleEpoch};
 use super::lost::{have_seen_markers, put_empty_index};
 use super::producers::Producers;
@@ -52,6 +53,7 @@ pub struct Log {
     pub(super) directory_is_new: bool,
     /// A producer snapshot at this offset is on disk.
     pub(super) snapshot_at: Option<Offset>,
+    pub(super) interim: Interim,
     /// Files that end with `.deleted` and wait for their removal.
     pub(super) waiting: Vec<WaitingFiles>,
     /// Set when a write failed for good; nothing is appended any more.
@@ -278,6 +280,7 @@ impl Log {
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
         self.snapshot_producers()?;
+        self.remove_interim_but(0)?;
         if self.epochs != self.saved_epochs {
             self.save_epochs()?;
         }
@@ -300,6 +303,8 @@ impl Log {
     /// Writes the producer state at the end of the log beside it, unless it is there or the log is empty.
     pub(super) fn snapshot_producers(&mut self) -> io::Result<()> {
         let at = self.log_end;
+        // This one is to stay.
+        self.interim.offsets.retain(|interim| *interim != at);
         if self.snapshot_at == Some(at) || at == Offset::ZERO {
             return Ok(());
         }

@@ -23,6 +23,7 @@ mod epochs;
 pub mod format;
 mod found;
 mod index;
+mod interim;
 mod joins;
 pub mod legacy;
 #[allow(clippy::module_inception)]
@@ -41,6 +42,7 @@ pub mod record;
 mod record_time;
 mod recovery;
 mod replay;
+mod resume;
 mod retention;
 pub mod scan;
 mod segment;

@@ -161,6 +161,10 @@ impl Log {
             let directory = log.directory.to_path_buf();
             log.save_epochs().map_err(|source| OpenError::Io { directory, source })?;
         }
+        if log.has_grown_a_step() {
+            // In the place of recovery's own: producers may not have resent their batches before the next crash.
+            log.take_interim_snapshot();
+        }
         log.publish();
         Ok(log)
     }
@@ -206,6 +210,7 @@ impl Log {
             has_metadata: false,
             directory_is_new: false,
             snapshot_at: loaded.snapshot_at,
+            interim: loaded.interim,
             waiting: Vec::new(),
             failure: None,
         }

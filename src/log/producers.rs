@@ -16,7 +16,7 @@ use crate::types::{
 };
 
 /// How many batches back a resent one is still recognised.
-const RECENT_BATCHES_MAX: usize = 5;
+pub(super) const RECENT_BATCHES_MAX: usize = 5;
 
 /// A map with room for so many times what is in it gives memory back.
 const SPARE_FACTOR: usize = 4;

@@ -1,7 +1,7 @@
 //! From the files of a partition to the state of its log.
 //!
-//! After a clean stop only the end of the last segment is looked at. Otherwise every segment that reaches beyond the
-//! recovery point is scanned: the log is cut at the first bad batch, indexes, epochs, producer state and the transaction
+//! After a clean stop only the end of the last segment is looked at. Otherwise all that lies above the recovery point is scanned,
+//! from the snapshot in front of it on (`resume`): the log is cut at the first bad batch, indexes, epochs, producer state and the transaction
 //! index are built again. Where Kafka would lose data or mislead readers this is stricter: see `tail_check`; and what is cut
 //! off is first saved (`cut`).
 
@@ -16,6 +16,8 @@ use super::cut::{self, Cut};
 use super::epochs::Epochs;
 use super::format::aborted_index::AbortedEntry;
 use super::found::{FoundSegment, find_segments};
+use super::index::EntryCounts;
+use super::interim::Interim;
 use super::log::Unsynced;
 use super::lost::have_seen_markers;
 use super::marker::read_marker;
@@ -53,6 +55,7 @@ pub(super) struct Loaded {
     pub(super) producers: Producers,
     /// There is a producer snapshot at this offset.
     pub(super) snapshot_at: Option<Offset>,
+    pub(super) interim: Interim,
 }
 
 /// One opening of one log.
@@ -68,6 +71,14 @@ pub(super) struct Recovery<'a> {
     pub(super) carried: Option<(Offset, Producers)>,
     pub(super) unsynced: Unsynced,
     progress: &'a dyn RecoveryProgress,
+}
+
+/// A segment and what lies beside it, as far as it has been gone through.
+pub(super) struct Rebuilt {
+    pub(super) active: ActiveSegment,
+    pub(super) log_end: Offset,
+    pub(super) producers: Producers,
+    pub(super) aborted: Vec<AbortedEntry>,
 }
 
 /// The last segment as it was found or made, and where it ends.
@@ -103,7 +114,9 @@ impl<'a> Recovery<'a> {
     pub(super) fn run(&mut self) -> io::Result<Loaded> {
         let mut found = find_segments(&self.env.files, &self.directory, &self.names)?;
         self.look_for_lost_aborted(&mut found)?;
-        let (mut sealed, ended) = self.load(found)?;
+        let resumed = self.resume(&found)?;
+        let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end);
+        let (mut sealed, ended) = self.load(found, resumed)?;
         let mut ended = ended.unwrap_or_else(|| self.empty_at(self.args.log_start));
         if ended.log_end < self.args.log_start {
             self.drop_all(&sealed, &ended.active)?;
@@ -123,11 +136,16 @@ impl<'a> Recovery<'a> {
         }
         let producers = self.producers_at(ended.log_end, &sealed, &ended.active)?;
         let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
-        self.snapshots.remove_stray(&bases.collect(), ended.log_end)?;
+        // Until the recovery point has moved on, the next recovery begins there too.
+        let resumed_at =
+            resumed_at.filter(|at| (ended.active.segment.base..ended.log_end).contains(at));
+        self.snapshots.remove_stray(&bases.chain(resumed_at).collect(), ended.log_end)?;
         let snapshot_at = self.snapshots.newest_up_to(ended.log_end);
         ended.active.rest()?;
         let Ended { active, log_end, .. } = ended;
-        Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at })
+        let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
+        let interim = Interim { offsets: Vec::from_iter(resumed_at), covered_bytes };
+        Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at, interim })
     }
 
     /// Where the log starts by its epochs, its base if they do not tell.
@@ -160,13 +178,21 @@ impl<'a> Recovery<'a> {
     }
 
     /// Goes through the segments in order, up to the end of the log: the last one, or the first that had to be cut.
-    fn load(&mut self, found: Vec<FoundSegment>) -> io::Result<(Vec<Arc<Segment>>, Option<Ended>)> {
-        self.tell_what_is_to_be_scanned(&found);
+    fn load(
+        &mut self,
+        found: Vec<FoundSegment>,
+        mut resumed: Option<Rebuilt>,
+    ) -> io::Result<(Vec<Arc<Segment>>, Option<Ended>)> {
+        self.tell_what_is_to_be_scanned(&found, resumed.as_ref().map_or(0, |r| r.active.position));
         let mut sealed = Vec::new();
         let mut rest = found.into_iter().peekable();
         while let Some(segment) = rest.next() {
             let next_base = rest.peek().map(|next| next.segment.base);
-            let ended = if segment.must_be_rebuilt || self.is_dirty(next_base) {
+            let is_here =
+                |resumed: &mut Rebuilt| resumed.active.segment.base == segment.segment.base;
+            let ended = if let Some(resumed) = resumed.take_if(is_here) {
+                self.scan_rest(resumed, segment.len)?
+            } else if segment.must_be_rebuilt || self.is_dirty(next_base) {
                 self.rebuild(&segment, &sealed)?
             } else if next_base.is_some() {
                 sealed.push(segment.segment);
@@ -197,7 +223,7 @@ impl<'a> Recovery<'a> {
         self.unsynced.files.drain(..).try_for_each(|file| file.sync()).map_err(SyncFailed::wrap)
     }
 
-    fn tell_what_is_to_be_scanned(&self, found: &[FoundSegment]) {
+    fn tell_what_is_to_be_scanned(&self, found: &[FoundSegment], spared_bytes: u64) {
         let next_bases = found.iter().skip(1).map(|next| Some(next.segment.base)).chain([None]);
         let is_scanned = |(segment, next_base): &(&FoundSegment, Option<Offset>)| {
             segment.must_be_rebuilt || self.is_dirty(*next_base)
@@ -209,7 +235,7 @@ impl<'a> Recovery<'a> {
             bytes += segment.len;
         }
         if segments > 0 {
-            self.progress.begins(segments, bytes);
+            self.progress.begins(segments, bytes - spared_bytes);
         }
     }
 
@@ -262,28 +288,32 @@ impl<'a> Recovery<'a> {
             created: true,
             begun: self.env.clock.wall(),
         };
-        let random = self.env.random.next_u64();
-        let active =
-            ActiveSegment::new(Arc::clone(&found.segment), state, &self.args.settings, random);
-        Ok(Ended { active, log_end, was_cut })
+        Ok(Ended { active: self.activate(Arc::clone(&found.segment), state), log_end, was_cut })
+    }
+
+    pub(super) fn activate(&self, segment: Arc<Segment>, state: ActiveState) -> ActiveSegment {
+        ActiveSegment::new(segment, state, &self.args.settings, self.env.random.next_u64())
     }
 
     /// Scans a segment from its start and makes everything beside it anew.
     fn rebuild(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Ended> {
         let base = found.segment.base;
-        let mut producers = self.producers_at_base(base, before)?;
-        let segment = Arc::new(found.segment.without_index());
+        let producers = self.producers_at_base(base, before)?;
+        let segment = Arc::new(found.segment.with_entries(EntryCounts::default()));
         let state =
             ActiveState { created: true, ..ActiveState::empty(base, self.env.clock.wall()) };
-        let random = self.env.random.next_u64();
-        let mut active =
-            ActiveSegment::new(Arc::clone(&segment), state, &self.args.settings, random);
-        let mut aborted = Vec::new();
-        let mut log_end = base;
-        let mut reader = BatchReader::new(segment.files.open(FileKind::Log)?, 0, found.len);
+        let active = self.activate(segment, state);
+        self.scan_rest(Rebuilt { active, log_end: base, producers, aborted: Vec::new() }, found.len)
+    }
+
+    /// Scans what is left of a segment of `len` bytes, and writes what lies beside it.
+    fn scan_rest(&mut self, so_far: Rebuilt, len: u64) -> io::Result<Ended> {
+        let Rebuilt { mut active, mut log_end, mut producers, mut aborted } = so_far;
+        let segment = Arc::clone(&active.segment);
+        let mut reader = BatchReader::new(segment.files.open(FileKind::Log)?, active.position, len);
         let mut reason = "it does not end with a whole batch".to_owned();
         while let Some((position, batch)) = reader.next()? {
-            match check_batch(&batch, position, base, log_end) {
+            match check_batch(&batch, position, segment.base, log_end) {
                 Ok(()) => {}
                 Err(Misfit::Bad(bad)) => {
                     reason = bad;
@@ -298,9 +328,9 @@ impl<'a> Recovery<'a> {
             active.written(&to_incoming(&batch), &self.args.settings);
             self.progress.scanned(batch.bytes().len() as u64);
         }
-        let was_cut = active.position < found.len;
+        let was_cut = active.position < len;
         if was_cut {
-            self.cut(&segment, active.position, found.len, &reason)?;
+            self.cut(&segment, active.position, len, &reason)?;
         }
         self.write_beside(&mut active, &aborted, &producers)?;
         self.snapshots.write(log_end, &producers, &mut self.unsynced)?;
@@ -335,9 +365,11 @@ impl<'a> Recovery<'a> {
         if aborted.is_empty() && !have_seen_markers(producers) {
             self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
         } else {
-            let file = files.create(FileKind::TransactionIndex)?;
+            // Never emptied first: after a crash right here, the entries below the recovery point are trusted.
+            let file = files.open_or_create(FileKind::TransactionIndex)?;
             let entries: Vec<u8> = aborted.iter().flat_map(AbortedEntry::encode).collect();
             file.write_all_at(&entries, 0)?;
+            file.set_len(entries.len() as u64)?;
             self.unsynced.files.push(file);
             active.segment.set_has_aborted();
         }

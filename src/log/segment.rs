@@ -316,9 +316,9 @@ impl Segment {
         Self { largest: OnceLock::from(largest), ..Self::new(base, files, index, sealed_len) }
     }
 
-    /// The same files with an index that is yet to be built, and nothing known of aborted transactions.
-    pub(super) fn without_index(&self) -> Self {
-        let index = Arc::new(SegmentIndex::new(self.base, EntryCounts::default()));
+    /// The same files with so many entries of their indexes, and nothing known of aborted transactions.
+    pub(super) fn with_entries(&self, counts: EntryCounts) -> Self {
+        let index = Arc::new(SegmentIndex::new(self.base, counts));
         Self::new(self.base, Arc::clone(&self.files), index, self.sealed_len)
     }
 

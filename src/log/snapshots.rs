@@ -5,31 +5,47 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-
 use super::format::producer_snapshot::{self, ProducerEntry};
 use super::log::Unsynced;
-use super::producers::{Producer, Producers, RecentBatch};
+use super::producers::{Producer, Producers, RECENT_BATCHES_MAX, RecentBatch};
 use super::segment::{FileKind, file_name};
 use super::sweep::base_of;
 use crate::env::{FileSystem, OpenMode};
-use crate::types::{Offset, Timestamp};
+use crate::types::{Offset, ProducerId, Timestamp};
 
-/// The state as a snapshot file holds it: of each producer only the newest batch.
+/// The state as Kafka's snapshots hold it: of each producer only the newest batch.
 pub(super) fn encode(producers: &Producers) -> Vec<u8> {
-    producer_snapshot::encode(producers.sorted().into_iter().map(|(producer_id, producer)| {
-        let newest = producer.recent.last();
-        ProducerEntry {
-            producer_id,
-            producer_epoch: producer.epoch,
-            last_sequence: newest.map_or(-1, |batch| batch.last_sequence),
-            last_offset: newest.map_or(Offset::NONE, |batch| batch.last_offset),
-            offset_delta: newest.map_or(0, |batch| batch.offset_delta),
-            timestamp: producer.last_timestamp,
-            coordinator_epoch: producer.coordinator_epoch,
-            transaction_first_offset: producer.transaction_start,
-        }
-    }))
+    let sorted = producers.sorted().into_iter();
+    producer_snapshot::encode(
+        sorted.map(|(id, producer)| to_entry(id, producer, producer.recent.last())),
+    )
+}
+
+/// The state as interim snapshots hold it: in front of a producer's entry, one for each of its older batches.
+pub(super) fn encode_with_recent(producers: &Producers) -> Vec<u8> {
+    let mut entries = Vec::new();
+    for (id, producer) in producers.sorted() {
+        let older = &producer.recent[..producer.recent.len().saturating_sub(1)];
+        entries.extend(older.iter().map(|batch| ProducerEntry {
+            timestamp: batch.timestamp,
+            ..to_entry(id, producer, Some(batch))
+        }));
+        entries.push(to_entry(id, producer, producer.recent.last()));
+    }
+    producer_snapshot::encode(entries.into_iter())
+}
+
+fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) -> ProducerEntry {
+    ProducerEntry {
+        producer_id: id,
+        producer_epoch: producer.epoch,
+        last_sequence: batch.map_or(-1, |batch| batch.last_sequence),
+        last_offset: batch.map_or(Offset::NONE, |batch| batch.last_offset),
+        offset_delta: batch.map_or(0, |batch| batch.offset_delta),
+        timestamp: producer.last_timestamp,
+        coordinator_epoch: producer.coordinator_epoch,
+        transaction_first_offset: producer.transaction_start,
+    }
 }
 
 /// The state that a snapshot file holds, without producers that have expired.
@@ -39,31 +55,32 @@ pub(super) fn decode(
     expiration_ms: i64,
 ) -> Result<Producers, producer_snapshot::SnapshotDamage> {
     let mut producers = Producers::default();
-    for entry in producer_snapshot::decode(bytes)? {
-        let producer = to_producer(&entry);
+    for entries in producer_snapshot::decode(bytes)?.chunk_by(|a, b| a.producer_id == b.producer_id)
+    {
+        let newest = entries.last().expect("a chunk is not empty");
+        let recent = &entries[entries.len().saturating_sub(RECENT_BATCHES_MAX)..];
+        let producer = Producer {
+            epoch: newest.producer_epoch,
+            coordinator_epoch: newest.coordinator_epoch,
+            last_timestamp: newest.timestamp,
+            transaction_start: newest.transaction_first_offset,
+            recent: recent.iter().filter_map(to_batch).collect(),
+        };
         if !producer.is_expired(now, expiration_ms) {
-            producers.restore(entry.producer_id, producer);
+            producers.restore(newest.producer_id, producer);
         }
     }
     Ok(producers)
 }
 
-fn to_producer(entry: &ProducerEntry) -> Producer {
-    let newest = RecentBatch {
+/// Only a marker was seen of a producer without an offset.
+fn to_batch(entry: &ProducerEntry) -> Option<RecentBatch> {
+    (entry.last_offset >= Offset::ZERO).then_some(RecentBatch {
         last_sequence: entry.last_sequence,
         last_offset: entry.last_offset,
         offset_delta: entry.offset_delta,
         timestamp: entry.timestamp,
-    };
-    // Only a marker was seen of a producer without an offset.
-    let recent = (entry.last_offset >= Offset::ZERO).then_some(newest);
-    Producer {
-        epoch: entry.producer_epoch,
-        coordinator_epoch: entry.coordinator_epoch,
-        last_timestamp: entry.timestamp,
-        transaction_start: entry.transaction_first_offset,
-        recent: SmallVec::from_iter(recent),
-    }
+    })
 }
 
 /// The snapshot files of one partition while it is opened.

@@ -121,3 +121,19 @@ async fn a_log_that_is_never_idle_holds_no_descriptor_of_its_sealed_segments() {
         life.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_checkpoint_of_a_resting_log_leaves_a_snapshot_and_no_descriptor() {
+    let (node, clock) = Node::in_frozen_time();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    for _ in 0..2 {
+        life.send_value("t", &"v".repeat(600_000)).await;
+    }
+    let began = Instant::now();
+    while !node.path().join("t-0/00000000000000000002.snapshot").exists() || open_files(&node) > 0 {
+        assert!(began.elapsed() < LONG / 20, "{} files are open", open_files(&node));
+        look(&life, &clock);
+    }
+    life.stop().await;
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater::config::TopicSettings;
+use highwater::config::{Durability, TopicSettings};
 use highwater::env::{FileSystem, Random, SeededRandom};
 use highwater::log::batch::BatchHeader;
 use highwater::log::scan::scan;
@@ -88,11 +88,16 @@ impl World {
                 let to = below(&self.random, log.view().log_end.get() as usize + 1);
                 log.raise_log_start(Offset::new(to as i64).min(self.synced));
             }
-            _ => {
-                self.recovery_point = log.recovery_point();
-                self.log_start = log.view().log_start.max(self.log_start);
-            }
+            _ => self.checkpoint(log),
         }
+    }
+
+    fn checkpoint(&mut self, log: &mut Log) {
+        if log.wants_interim_snapshot() {
+            log.take_interim_snapshot();
+        }
+        self.recovery_point = log.recovery_point();
+        self.log_start = log.view().log_start.max(self.log_start);
     }
 
     fn append(&mut self, log: &mut Log, epoch: LeaderEpoch, (id, transactional): (i64, bool)) {
@@ -249,6 +254,45 @@ fn a_power_cut_takes_nothing_that_was_synced() {
     println!("seeds 0..{seeds}");
     for seed in (0..seeds).chain(AT_THE_SEAL).chain(EXPIRED_AT_ONCE) {
         live_and_crash(seed);
+    }
+}
+
+/// With a checkpoint and a rest every few steps, and a second power cut in the recovery.
+#[test]
+fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_would() {
+    let epoch = LeaderEpoch::new(0);
+    for seed in 0..SEEDS {
+        let (mut disk, mut world) = (SimulatedDisk::new(), World::new(seed));
+        let durability = if seed % 4 == 0 { Durability::Os } else { Durability::Fsync };
+        let settings = TopicSettings {
+            segment_bytes: 12_000,
+            index_interval_bytes: 300,
+            durability,
+            ..TopicSettings::default()
+        };
+        let recover = |disk: &SimulatedDisk, world: &World| {
+            let start = StartMode::Unclean { recovery_point: world.recovery_point };
+            let args = args(disk, seed, start, world.log_start);
+            Log::open(OpenLog { settings: Arc::new(settings.clone()), ..args }).expect("it opens")
+        };
+        for _ in 0..2 * LIVES {
+            recover(&disk, &world);
+            disk = disk.crashed(world.random.next_u64());
+            let mut log = recover(&disk, &world);
+            world.check(&log, seed);
+            world.check_producer(&mut log, epoch, seed);
+            world.sync(&mut log);
+            check(&disk, &directory(), Closed::No, log.view().log_start.max(world.deleted_to));
+            for step in 0..below(&world.random, STEPS) {
+                world.step(&mut log, epoch);
+                if step % 3 == 0 {
+                    world.checkpoint(&mut log);
+                    log.rest();
+                }
+            }
+            world.deleted_to = world.deleted_to.max(log.view().log_start);
+            disk = disk.crashed(world.random.next_u64());
+        }
     }
 }
 

@@ -21,5 +21,6 @@ mod golden_compaction;
 mod golden_logs;
 mod model;
 mod moving;
+mod resume;
 mod transaction_model;
 mod transactions;

@@ -60,7 +60,7 @@ impl<'s> Output<'s> {
     /// Adds a batch at the end. Blocks now and then.
     pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), CleanError> {
         let start = BatchStart::parse(batch, 0).expect("the filter writes whole batches");
-        let (incoming, base) = (to_incoming(&start), start.base_offset);
+        let (incoming, base) = (Incoming::from(&start), start.base_offset);
         self.append_parsed(batch, &incoming, base).map_err(|error| self.failed(error))?;
         self.has_marker |= start.header.is_some_and(|header| header.is_control());
         Ok(())
@@ -141,12 +141,8 @@ impl<'s> Output<'s> {
         Ok(())
     }
 
-    /// Positions and offsets of index entries have 31 bits.
     fn fits(&self, incoming: &Incoming) -> bool {
-        let Some(segment) = self.segments.last() else { return false };
-        let reach = incoming.last_offset.get() - segment.segment.base.get();
-        let end = segment.position + incoming.size;
-        segment.position == 0 || (end <= i32::MAX as u64 && reach <= i64::from(i32::MAX))
+        self.segments.last().is_some_and(|last| last.position == 0 || last.can_index(incoming))
     }
 
     fn write_waiting(&mut self) -> io::Result<()> {
@@ -200,13 +196,5 @@ pub(super) fn remove_all<'s>(segments: impl Iterator<Item = &'s Segment>) {
             let path = segment.files.path(FileKind::Log);
             tracing::warn!(file = %path.display(), %error, "an abandoned segment could not be removed");
         }
-    }
-}
-
-fn to_incoming(start: &BatchStart) -> Incoming {
-    Incoming {
-        size: start.size,
-        last_offset: start.last_offset,
-        max_timestamp: start.max_timestamp,
     }
 }

@@ -13,7 +13,7 @@ const VERSION: i16 = 1;
 const HEADER_LEN: usize = 10;
 const ENTRY_LEN: usize = 46;
 
-/// One producer; of its batches only the newest.
+/// One producer with one of its batches: the newest, unless another entry of the same producer follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
     /// Who.

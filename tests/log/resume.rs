@@ -1,0 +1,148 @@
+//! A recovery reads what lies above the recovery point, not all of its segment. Power cuts are in `crash`.
+
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+
+use highwater::config::TopicSettings;
+use highwater::env::{FileSystem, OpenMode};
+use highwater::log::format::producer_snapshot;
+use highwater::log::{Appended, Log, OpenLog, RecoveryProgress, StartMode};
+use highwater::types::{LeaderEpoch, Offset};
+
+use crate::support::batches::{Sender, batch, checked, marker};
+use crate::support::logs::{NOW, open, open_args};
+use crate::support::simulated_disk::SimulatedDisk;
+
+/// More than 1 MiB.
+const BATCHES: i32 = 400;
+/// Behind an aborted record, its marker and the batches.
+const END: Offset = Offset::new(2 + BATCHES as i64);
+
+fn args(disk: &SimulatedDisk) -> OpenLog {
+    open_args(&disk.env(1), Path::new("/data/t-0"), TopicSettings::default())
+}
+
+fn path(base: Offset, extension: &str) -> PathBuf {
+    format!("/data/t-0/{:020}.{extension}", base.get()).into()
+}
+
+fn numbered(sequence: i32) -> Vec<u8> {
+    let sender = Sender { id: 5, epoch: 0, sequence, transactional: false };
+    batch(&[(&[b'v'; 3_000], NOW.get() + i64::from(sequence))], Some(sender))
+}
+
+fn append(log: &mut Log, bytes: &[u8]) -> Appended {
+    log.append(&checked(bytes), LeaderEpoch::new(0), NOW).unwrap()
+}
+
+/// Synced up to [`END`], and about to be checkpointed.
+fn filled() -> (SimulatedDisk, Log) {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk));
+    let sender = Sender { id: 9, epoch: 0, sequence: 0, transactional: true };
+    append(&mut log, &batch(&[(b"aborted", NOW.get())], Some(sender)));
+    append(&mut log, &marker(9, 0, false, NOW.get()));
+    for sequence in 0..BATCHES {
+        append(&mut log, &numbered(sequence));
+    }
+    log.sync().unwrap();
+    assert!(log.wants_interim_snapshot());
+    log.take_interim_snapshot();
+    (disk, log)
+}
+
+#[derive(Debug, Default)]
+struct Scanned {
+    announced: Cell<u64>,
+    bytes: Cell<u64>,
+}
+
+impl RecoveryProgress for Scanned {
+    fn begins(&self, _segments: usize, bytes: u64) {
+        self.announced.set(bytes);
+    }
+    fn scanned(&self, bytes: u64) {
+        self.bytes.update(|sum| sum + bytes);
+    }
+    fn segment_done(&self) {}
+}
+
+fn recover(disk: &SimulatedDisk, recovery_point: Offset) -> (Log, Scanned) {
+    let (start, scanned) = (StartMode::Unclean { recovery_point }, Scanned::default());
+    (Log::open_watched(OpenLog { start, ..args(disk) }, &scanned).unwrap(), scanned)
+}
+
+#[test]
+fn only_what_lies_above_the_recovery_point_is_scanned_however_often_it_is_killed() {
+    for was_stopped in [false, true] {
+        let (disk, mut log) = filled();
+        if was_stopped {
+            log.close().unwrap();
+        }
+        let above = numbered(BATCHES);
+        append(&mut log, &above);
+        for _ in 0..3 {
+            let (log, scanned) = recover(&disk, END);
+            assert_eq!([scanned.announced.get(), scanned.bytes.get()], [above.len() as u64; 2]);
+            assert_eq!(log.view().log_end, END.plus(1));
+        }
+    }
+}
+
+#[test]
+fn all_five_batches_that_a_producer_may_resend_are_known() {
+    let (disk, _) = filled();
+    for _ in 0..2 {
+        let (mut log, _) = recover(&disk, END);
+        for back in 1..=5 {
+            let again = append(&mut log, &numbered(BATCHES - back));
+            assert!(again.duplicate && again.base_offset == END.plus(-i64::from(back)));
+        }
+    }
+}
+
+#[test]
+fn a_stop_leaves_one_snapshot_with_one_entry_for_each_producer() {
+    let (disk, mut log) = filled();
+    let snapshots = || {
+        let files = disk.all_files().into_iter();
+        files.filter(|file| file.extension().is_some_and(|e| e == "snapshot")).collect::<Vec<_>>()
+    };
+    for sequence in BATCHES..BATCHES + 3 {
+        append(&mut log, &numbered(sequence));
+        log.take_interim_snapshot();
+        assert_eq!(snapshots().len(), 2);
+    }
+    log.close().unwrap();
+    assert_eq!(snapshots(), [path(END.plus(3), "snapshot")]);
+    let bytes = disk.read(&snapshots()[0]).unwrap().unwrap();
+    assert_eq!(producer_snapshot::decode(&bytes).unwrap().len(), 2);
+}
+
+#[test]
+fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
+    let (killed, _) = filled();
+    let files = ["log", "index", "timeindex", "txnindex"].map(|kind| path(Offset::ZERO, kind));
+    for file in files.iter().chain([&path(END, "snapshot")]) {
+        for damage in ["none", "removed", "cut", "zeros behind", "zeros at the end"] {
+            let disk = killed.copy();
+            let opened = disk.open(file, OpenMode::Existing).unwrap();
+            let len = opened.len().unwrap();
+            match damage {
+                "removed" => disk.remove_file(file).unwrap(),
+                "cut" => opened.set_len(len - 24).unwrap(),
+                "zeros behind" => opened.set_len(len + 4_080).unwrap(),
+                "zeros at the end" => {
+                    opened.write_all_at(&vec![0; len as usize / 2], len.div_ceil(2)).unwrap()
+                }
+                _ => {}
+            }
+            let [resumed, whole] = [END, Offset::ZERO].map(|recovery_point| {
+                let disk = disk.copy();
+                let (log, _) = recover(&disk, recovery_point);
+                (log.active_producers(), files.each_ref().map(|file| disk.read(file).unwrap()))
+            });
+            assert!(resumed == whole, "{}: {damage}", file.display());
+        }
+    }
+}
