@@ -35,14 +35,18 @@ const ROUNDS: u64 = 60;
 const PARTITIONS: usize = 4;
 /// Most records on their way at once.
 const OUTSTANDING_MAX: u64 = 2000;
+const RECORD_BYTES: usize = 100;
 const TOPIC: &str = "killed";
+/// Recovery points follow closely, and most recoveries begin in the midst of a segment.
+const SETTINGS: [&str; 2] =
+    ["log.flush.offset.checkpoint.interval.ms=10", "log.segment.bytes=1048576"];
 
 #[test]
 fn acknowledged_records_survive_kill_9_in_order_and_once() {
     let random = seeded();
     let data = DataDirectories::one();
     let address = format!("127.0.0.1:{}", free_port(20_000));
-    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
     create_topic(&address, TOPIC, PARTITIONS as i32);
     let seen = Arc::new(Seen::default());
     let load = Load::start(&address, Arc::clone(&seen));
@@ -50,7 +54,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
         let more = 1 + random.next_u64() % 3000;
         seen.wait_for_more(more, || broker.assert_alive(round));
         broker.kill();
-        broker = BrokerProcess::start(data.path(), &address, &[]);
+        broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
         if round % 10 == 9 {
             seen.wait_for_more(1, || broker.assert_alive(round));
             assert_ends_cover(&address, &seen);
@@ -175,7 +179,7 @@ fn produce(producer: &ThreadedProducer<Reports>, seen: &Seen) -> Vec<u64> {
     let mut sent = vec![0_u64; PARTITIONS];
     let mut partitions = (0..PARTITIONS).cycle();
     while let Some(partition) = partitions.next().filter(|_| may_send(seen)) {
-        let payload = sent[partition].to_string();
+        let payload = format!("{:0RECORD_BYTES$}", sent[partition]);
         send(producer, TOPIC, partition as i32, &payload);
         sent[partition] += 1;
     }
@@ -237,7 +241,11 @@ fn assert_log_is_exactly(address: &str, sent: &[u64]) {
         let partition = message.partition() as usize;
         let expected = read[partition];
         assert_eq!(message.offset(), expected as i64, "partition {partition}: a gap");
-        assert_eq!(text(message.payload()), expected.to_string(), "partition {partition}");
+        assert_eq!(
+            text(message.payload()),
+            format!("{expected:0RECORD_BYTES$}"),
+            "partition {partition}"
+        );
         read[partition] += 1;
     }
     assert_eq!(read, sent, "the log holds everything that was sent, once");

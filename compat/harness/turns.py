@@ -37,6 +37,7 @@ transaction.state.log.num.partitions=4
 transaction.state.log.min.isr=1
 group.initial.rebalance.delay.ms=0
 log.cleaner.backoff.ms=500
+log.flush.offset.checkpoint.interval.ms=1000
 log.segment.delete.delay.ms=1000
 log.retention.check.interval.ms=3000
 auto.create.topics.enable=false

@@ -1,6 +1,7 @@
 //! Power cuts, full disks and broken disks: what was synced is kept, nothing is half visible.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -247,12 +248,16 @@ fn live_and_crash(seed: u64) {
     }
 }
 
-#[test]
-fn a_power_cut_takes_nothing_that_was_synced() {
+fn seeds() -> Range<u64> {
     let seeds = std::env::var("HIGHWATER_SEEDS");
     let seeds = seeds.map_or(SEEDS, |text| text.parse().expect("a number"));
     println!("seeds 0..{seeds}");
-    for seed in (0..seeds).chain(AT_THE_SEAL).chain(EXPIRED_AT_ONCE) {
+    0..seeds
+}
+
+#[test]
+fn a_power_cut_takes_nothing_that_was_synced() {
+    for seed in seeds().chain(AT_THE_SEAL).chain(EXPIRED_AT_ONCE) {
         live_and_crash(seed);
     }
 }
@@ -261,7 +266,7 @@ fn a_power_cut_takes_nothing_that_was_synced() {
 #[test]
 fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_would() {
     let epoch = LeaderEpoch::new(0);
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         let (mut disk, mut world) = (SimulatedDisk::new(), World::new(seed));
         let durability = if seed % 4 == 0 { Durability::Os } else { Durability::Fsync };
         let settings = TopicSettings {
