@@ -79,7 +79,9 @@ impl Recovery<'_> {
         {
             let reached = time.take_if(|entry| entry.offset <= batch.last_offset);
             let fits = offset.take().is_none_or(|entry| entry.offset == batch.last_offset)
-                && reached.is_none_or(|entry| entry.timestamp == batch.max_timestamp);
+                && reached.is_none_or(|entry| {
+                    entry == TimeEntry { timestamp: batch.max_timestamp, offset: batch.last_offset }
+                });
             if !fits || !active.can_index(&(&batch).into()) {
                 return Ok(None);
             }
