@@ -159,8 +159,8 @@ async fn nothing_is_cleaned_before_it_is_synced() {
     let node = node(&[]);
     let life = node.start();
     let by_time = [("highwater.durability", "os"), ("segment.ms", "1")];
-    let never = [("cleanup.policy", "delete"), ("retention.ms", "-1")];
-    life.create("t", 1, &[&never[..], &by_time, &COMPACT[2..]].concat());
+    life.create("t", 1, &[&COMPACT[..1], &by_time, &COMPACT[2..]].concat());
+    node.faults.hold_syncs();
     let begin = now() - 1_000;
     for number in 0..20 {
         let mut batch = BatchBuilder::new(BatchTemplate::default());
@@ -170,16 +170,17 @@ async fn nothing_is_cleaned_before_it_is_synced() {
         let batch = batch.build().unwrap();
         life.send("t", 0, Acks::All, &batch).await.expect("acknowledged");
     }
-    assert_eq!(life.synced_end("t", 0).get(), 0, "the segments are nowhere near full");
-    let directory = node.path().join("t-0");
-    let (tell, told) = tokio::sync::oneshot::channel();
-    node.faults.before_directory_sync("t-0", move || {
-        let names = std::fs::read_dir(directory).unwrap();
-        let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let _ = tell.send(names.filter(|name| name.ends_with(".cleaned")).collect::<Vec<_>>());
-    });
-    life.configure("t", &COMPACT[..1]);
-    assert_eq!(told.await.expect("a sync"), Vec::<String>::new(), "files of the cleaner");
+    let Lookup::Open(partition) = life.find("t", 0) else { panic!("it was written to") };
+    let has_begun = || node.path().join("t-0/00000000000000000000.log.cleaned").exists();
+    // Until the cleaner has looked, and done the one or the other.
+    while !partition.cleaning().take_waits_for_settled() && !has_begun() {
+        tokio::task::yield_now().await;
+    }
+    let began_early = has_begun();
+    node.faults.release_syncs();
+    assert!(!began_early);
+    partition.consider_cleaning();
+    drop(partition);
     cleaned(&node, &life, "t", |left| left <= KEYS + 1).await;
     life.stop().await;
     node.check();
