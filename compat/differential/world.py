@@ -130,7 +130,9 @@ class World:
                        Group(f"{prefix}consumer", "consumer"), Group(f"{prefix}offsets", "simple")]
         self.sessions = []
         self.cut = set()
-        """Topics and partitions from which records were to be deleted."""
+        """Topics and partitions from which records were deleted."""
+        self.sent_to = set()
+        """Groups that a transaction has sent offsets to."""
         self.has_foreign_marker = False
         self.names = itertools.count(1)
 
