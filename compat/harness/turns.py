@@ -22,6 +22,8 @@ rootLogger.level=INFO
 rootLogger.appenderRef.c.ref=C
 """
 
+DUMPED_AT_ONCE = 500
+"""Files; they are one argument, which may have 128 KiB."""
 SETTINGS = """process.roles=broker,controller
 node.id={node}
 listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}
@@ -103,9 +105,8 @@ class Turns:
         as_they_are = {path: (Path(path).stat().st_mtime_ns, Path(path).stat().st_ino) for path in files}
         files = [path for path in files if self.dumped.get(path) != as_they_are[path]]
         self.dumped = as_they_are
-        if not files:
-            return []
-        said = self.java("org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", ",".join(files))
+        lists = (",".join(files[at:at + DUMPED_AT_ONCE]) for at in range(0, len(files), DUMPED_AT_ONCE))
+        said = "".join(self.java("org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", one) for one in lists)
         bad = ("mismatch", "out of order", "corrupt", "Exception", "invalid", "non-consecutive", "isvalid: false")
         # A cleaned batch without records has no time of its own left: the tool's false alarm, about Kafka's files as well.
         return [f"dump tool: {line}" for line in said.splitlines()
