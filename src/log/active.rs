@@ -298,11 +298,23 @@ impl ActiveSegment {
         let offsets = self.open_index(FileKind::OffsetIndex, self.saved.offsets)?;
         let at = self.saved.offsets * offset_index::ENTRY_LEN;
         offsets.write_all_at(&index.encode_offsets_from(self.saved.offsets), at as u64)?;
+        self.saved.offsets = counts.offsets;
+        Ok([offsets, self.save_times()?])
+    }
+
+    fn save_times(&mut self) -> io::Result<Arc<dyn File>> {
+        let index: &SegmentIndex = &self.segment.index;
         let times = self.open_index(FileKind::TimeIndex, self.saved.times)?;
         let at = self.saved.times * time_index::ENTRY_LEN;
         times.write_all_at(&index.encode_times_from(self.saved.times), at as u64)?;
-        self.saved = counts;
-        Ok([offsets, times])
+        self.saved.times = index.counts().times;
+        Ok(times)
+    }
+
+    /// The time index alone, ahead of [`ActiveSegment::finish`]. The file to be synced.
+    pub(super) fn finish_times(&mut self) -> io::Result<Arc<dyn File>> {
+        self.push_time_entry();
+        self.save_times()
     }
 
     /// Where many index entries are in memory and all of them are saved, goes on with a [`Segment`] that finds them in the files, as

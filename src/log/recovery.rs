@@ -220,6 +220,10 @@ impl<'a> Recovery<'a> {
         if self.unsynced.files.len() < UNSYNCED_FILES_MAX {
             return Ok(());
         }
+        self.sync_files()
+    }
+
+    fn sync_files(&mut self) -> io::Result<()> {
         self.unsynced.files.drain(..).try_for_each(|file| file.sync()).map_err(SyncFailed::wrap)
     }
 
@@ -309,7 +313,7 @@ impl<'a> Recovery<'a> {
     /// Scans what is left of a segment of `len` bytes, and writes what lies beside it.
     fn scan_rest(&mut self, so_far: Rebuilt, len: u64) -> io::Result<Ended> {
         let Rebuilt { mut active, mut log_end, mut producers, mut aborted } = so_far;
-        let segment = Arc::clone(&active.segment);
+        let (segment, is_from_its_start) = (Arc::clone(&active.segment), active.position == 0);
         let mut reader = BatchReader::new(segment.files.open(FileKind::Log)?, active.position, len);
         let mut reason = "it does not end with a whole batch".to_owned();
         while let Some((position, batch)) = reader.next()? {
@@ -332,7 +336,15 @@ impl<'a> Recovery<'a> {
         if was_cut {
             self.cut(&segment, active.position, len, &reason)?;
         }
-        self.write_beside(&mut active, &aborted, &producers)?;
+        // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
+        let may_be_trusted = !self.is_dirty(Some(log_end)) || !aborted.is_empty();
+        if is_from_its_start && may_be_trusted {
+            self.write_beside_in_order(&mut active, &aborted, &producers)?;
+        } else {
+            self.write_aborted(&segment, &aborted, &producers)?;
+        }
+        self.unsynced.files.extend(active.finish()?);
+        self.unsynced.directories.push(self.directory.to_path_buf());
         self.snapshots.write(log_end, &producers, &mut self.unsynced)?;
         self.carried = Some((log_end, producers));
         self.progress.segment_done();
@@ -352,16 +364,28 @@ impl<'a> Recovery<'a> {
         producers.apply(&header, read_marker(&header, batch.bytes()))?.aborted()
     }
 
-    /// Index files of a rebuilt segment.
-    fn write_beside(
+    /// Time and transaction index of a segment that the next recovery may trust. Until both are on disk it has no offset index, which
+    /// has it rebuilt, by Kafka too; an offset index that is half made only slows readers down.
+    fn write_beside_in_order(
         &mut self,
         active: &mut ActiveSegment,
         aborted: &[AbortedEntry],
         producers: &Producers,
     ) -> io::Result<()> {
-        let finished = active.finish()?;
-        self.unsynced.files.extend(finished);
-        let files = &active.segment.files;
+        self.env.files.remove_if_there(&active.segment.files.path(FileKind::OffsetIndex))?;
+        self.env.files.sync_dir(&self.directory).map_err(SyncFailed::wrap)?;
+        self.write_aborted(&active.segment, aborted, producers)?;
+        self.unsynced.files.push(active.finish_times()?);
+        self.sync_files()
+    }
+
+    fn write_aborted(
+        &mut self,
+        segment: &Segment,
+        aborted: &[AbortedEntry],
+        producers: &Producers,
+    ) -> io::Result<()> {
+        let files = &segment.files;
         if aborted.is_empty() && !have_seen_markers(producers) {
             self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
         } else {
@@ -371,9 +395,8 @@ impl<'a> Recovery<'a> {
             file.write_all_at(&entries, 0)?;
             file.set_len(entries.len() as u64)?;
             self.unsynced.files.push(file);
-            active.segment.set_has_aborted();
+            segment.set_has_aborted();
         }
-        self.unsynced.directories.push(self.directory.to_path_buf());
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! A recovery reads what lies above the recovery point, not all of its segment. Power cuts are in `crash`.
+//! A recovery reads what lies above the recovery point, not all of its segment. Random power cuts are in `crash`.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -143,6 +143,40 @@ fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
                 (log.active_producers(), files.each_ref().map(|file| disk.read(file).unwrap()))
             });
             assert!(resumed == whole, "{}: {damage}", file.display());
+        }
+    }
+}
+
+#[test]
+fn a_power_cut_in_a_repair_leaves_nothing_half_made_to_be_trusted() {
+    let (disk, mut log) = filled();
+    let active = (disk.copy(), END);
+    log.set_settings(TopicSettings { segment_ms: 1, ..TopicSettings::default() }.into());
+    append(&mut log, &numbered(BATCHES));
+    log.close().unwrap();
+    for (disk, recovery_point) in [active, (disk, END.plus(1))] {
+        recover(&disk, recovery_point).0.sync().unwrap();
+        let files = ["timeindex", "txnindex"].map(|kind| path(Offset::ZERO, kind));
+        let contents = |disk: &SimulatedDisk| files.each_ref().map(|file| disk.read(file).unwrap());
+        for lost in &files {
+            for changes in 0.. {
+                let repaired = disk.copy();
+                repaired.remove_file(lost).unwrap();
+                repaired.sync_dir(Path::new("/data/t-0")).unwrap();
+                repaired.cut_power_at(changes);
+                recover(&repaired, recovery_point).0.sync().unwrap();
+                if repaired.has_power() {
+                    break;
+                }
+                for seed in 0..8 {
+                    let left = repaired.when_power_went(seed).unwrap();
+                    recover(&left, recovery_point);
+                    assert!(
+                        contents(&left) == contents(&disk),
+                        "{lost:?}, {changes} changes, seed {seed}"
+                    );
+                }
+            }
         }
     }
 }
