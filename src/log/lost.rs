@@ -34,8 +34,10 @@ impl Recovery<'_> {
             if !lacks(found) || self.is_dirty(next_base) {
                 continue;
             }
-            if has_abort_marker(&found.segment, found.len)? {
-                let base = found.segment.base;
+            let (base, now) = (found.segment.base, self.env.clock.wall());
+            let (at, producers) =
+                self.snapshots.load(base, now, self.args.producer_id_expiration_ms)?;
+            if aborts_records(&found.segment, found.len, (at == base).then_some(producers))? {
                 tracing::warn!(directory = %self.directory.display(), %base, "the transaction index is missing and will be made anew");
                 found.must_be_rebuilt = true;
             } else {
@@ -87,15 +89,26 @@ pub(super) fn have_seen_markers(producers: &Producers) -> bool {
     producers.sorted().iter().any(|(_, producer)| producer.coordinator_epoch >= 0)
 }
 
-fn has_abort_marker(segment: &Segment, len: u64) -> io::Result<bool> {
+/// The abort of a transaction that wrote nothing here has no entry. Without the `producers` at the segment's base, any may have one.
+fn aborts_records(
+    segment: &Segment,
+    len: u64,
+    mut producers: Option<Producers>,
+) -> io::Result<bool> {
     let mut scan = segment.scan_once(segment.base, len)?;
     while let Some(start) = scan.next()? {
-        let Some(header) = start.header.filter(|header| header.is_control()) else { continue };
-        if start.size > MARKER_BYTES_MAX {
-            continue;
+        let Some(header) = start.header else { continue };
+        let mut marker = None;
+        if header.is_control() && start.size <= MARKER_BYTES_MAX {
+            marker = read_marker(&header, &start.read_batch(scan.file().as_ref())?);
         }
-        let batch = start.read_batch(scan.file().as_ref())?;
-        if read_marker(&header, &batch).is_some_and(|marker| marker.outcome == Outcome::Abort) {
+        let has_entry = match &mut producers {
+            Some(producers) => {
+                producers.apply(&header, marker).and_then(|ended| ended.aborted()).is_some()
+            }
+            None => marker.is_some_and(|marker| marker.outcome == Outcome::Abort),
+        };
+        if has_entry {
             return Ok(true);
         }
     }

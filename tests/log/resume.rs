@@ -180,3 +180,22 @@ fn a_power_cut_in_a_repair_leaves_nothing_half_made_to_be_trusted() {
         }
     }
 }
+
+/// Kafka leaves such a segment without a transaction index.
+#[test]
+fn an_abort_without_records_is_no_sign_of_a_lost_index() {
+    for has_records in [false, true] {
+        let disk = SimulatedDisk::new();
+        let mut log = open(&args(&disk));
+        log.set_settings(TopicSettings { segment_ms: 1, ..TopicSettings::default() }.into());
+        let sender = Sender { id: 9, epoch: 0, sequence: 0, transactional: true };
+        append(&mut log, &batch(&[(b"v", NOW.get())], has_records.then_some(sender)));
+        append(&mut log, &marker(9, 0, false, NOW.get() + 10));
+        log.close().unwrap();
+        disk.remove_file(&path(Offset::new(1), "txnindex")).unwrap();
+        let scanned = Scanned::default();
+        let log = Log::open_watched(args(&disk), &scanned).unwrap();
+        let aborted = log.view().aborted_between(Offset::ZERO, Offset::new(2)).unwrap();
+        assert_eq!([scanned.bytes.get() > 0, aborted.len() == 1], [has_records; 2]);
+    }
+}
