@@ -65,7 +65,7 @@ struct Options {
     mib: u64,
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// In front of each comparison: within 20 s the log that was filled gives its reserved room back, which stalls a disk that is
+    /// In front of each comparison: within 20 s the log that was filled gives its reserved room back, which may stall a disk that is
     /// mounted with `discard`, and would meet either side by chance.
     #[arg(long, default_value_t = 25)]
     rest_seconds: u64,

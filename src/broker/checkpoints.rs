@@ -36,8 +36,7 @@ impl PartitionRegistry {
 
     /// Lets the recovery of each log of `directory` begin where it ends now. Blocks.
     pub(super) fn take_interim_snapshots(&self, directory: &Arc<DataDirectory>) {
-        let partitions = self.open_partitions();
-        for partition in partitions.iter().filter(|p| Arc::ptr_eq(&p.directory(), directory)) {
+        for partition in self.open_in(directory) {
             let mut appender = partition.lock();
             if !partition.is_retired() && appender.log.wants_interim_snapshot() {
                 partition.unprepare();
@@ -67,13 +66,11 @@ impl PartitionRegistry {
             .map(|(name, offset)| (name.clone(), *offset))
             .collect();
         offsets.extend(directory.incoming(kind));
-        for partition in self.open_partitions() {
-            if Arc::ptr_eq(&partition.directory(), directory) {
-                match value(&partition, kind) {
-                    Some(offset) => offsets.insert(partition.name(), offset),
-                    None => offsets.remove(&partition.name()),
-                };
-            }
+        for partition in self.open_in(directory) {
+            match value(&partition, kind) {
+                Some(offset) => offsets.insert(partition.name(), offset),
+                None => offsets.remove(&partition.name()),
+            };
         }
         offsets
     }

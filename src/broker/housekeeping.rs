@@ -218,8 +218,7 @@ impl Broker {
     /// Puts logs to rest that nobody writes to; looks again later if there are others.
     fn rest_idle_logs(&self, directory: &Arc<DataDirectory>) {
         directory.begin_rest();
-        let partitions = self.partitions.open_partitions();
-        let here = partitions.iter().filter(|p| Arc::ptr_eq(&p.directory(), directory));
+        let here = self.partitions.open_in(directory);
         // Every one of them, whatever the first says.
         if here.filter(|partition| !partition.rest_if_idle()).count() > 0 {
             directory.mark_awake();

@@ -172,6 +172,11 @@ impl PartitionRegistry {
         self.topics().iter().flat_map(|topic| topic.open_partitions()).collect()
     }
 
+    /// The open partitions that lie in `directory`, each as of when its turn comes.
+    pub fn open_in(&self, directory: &Arc<DataDirectory>) -> impl Iterator<Item = Arc<Partition>> {
+        self.open_partitions().into_iter().filter(|open| Arc::ptr_eq(&open.directory(), directory))
+    }
+
     /// Brings settings and epochs in line with the newest image and drops topics that it no longer knows: their logs are
     /// closed and their directories set aside to be removed. Blocks.
     pub fn apply_image(&self) {

@@ -11,7 +11,6 @@ use super::lost::have_seen_markers;
 use super::segment::{FileKind, file_name};
 use super::snapshots;
 use crate::config::{Durability, TopicSettings};
-use crate::env::OpenMode;
 use crate::types::Offset;
 
 /// Less is read in a millisecond, and not worth a file.
@@ -20,7 +19,7 @@ const STEP_BYTES: u64 = 1 << 20;
 const KEPT_MAX: usize = 2;
 
 /// The interim snapshots of a log.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Interim {
     /// Oldest first.
     pub(super) offsets: Vec<Offset>,
@@ -66,9 +65,7 @@ impl Log {
         self.snapshot_at = None;
         self.interim.offsets.push(self.log_end);
         self.interim.offsets.dedup();
-        let path = self.directory.join(file_name(self.log_end, FileKind::Snapshot));
-        let file = self.env.files.open(&path, OpenMode::CreateOrTruncate)?;
-        file.write_all_at(&snapshots::encode_with_recent(&self.producers), 0)?;
+        self.write_snapshot(&snapshots::encode_with_recent(&self.producers))?;
         self.interim.covered_bytes = self.active.position;
         Ok(())
     }

@@ -308,13 +308,23 @@ impl Log {
         if self.snapshot_at == Some(at) || at == Offset::ZERO {
             return Ok(());
         }
-        let files = SegmentFiles::new(Arc::clone(&self.env.files), Arc::clone(&self.directory), at);
-        let file = files.create(FileKind::Snapshot)?;
-        file.write_all_at(&snapshots::encode(&self.producers), 0)?;
+        let file = self.write_snapshot(&snapshots::encode(&self.producers))?;
         self.unsynced.files.push(file);
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.snapshot_at = Some(at);
         Ok(())
+    }
+
+    /// Makes `bytes` the snapshot at the end of the log. The file, not synced.
+    pub(super) fn write_snapshot(&self, bytes: &[u8]) -> io::Result<Arc<dyn File>> {
+        let files = SegmentFiles::new(
+            Arc::clone(&self.env.files),
+            Arc::clone(&self.directory),
+            self.log_end,
+        );
+        let file = files.create(FileKind::Snapshot)?;
+        file.write_all_at(bytes, 0)?;
+        Ok(file)
     }
 
     /// Shows readers the state as it is now. One allocation; everything else in a view is shared.

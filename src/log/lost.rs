@@ -34,9 +34,8 @@ impl Recovery<'_> {
             if !lacks(found) || self.is_dirty(next_base) {
                 continue;
             }
-            let (base, now) = (found.segment.base, self.env.clock.wall());
-            let (at, producers) =
-                self.snapshots.load(base, now, self.args.producer_id_expiration_ms)?;
+            let base = found.segment.base;
+            let (at, producers) = self.load_snapshot(base)?;
             if aborts_records(&found.segment, found.len, (at == base).then_some(producers))? {
                 tracing::warn!(directory = %self.directory.display(), %base, "the transaction index is missing and will be made anew");
                 found.must_be_rebuilt = true;

@@ -41,19 +41,22 @@ impl Recovery<'_> {
         self.load_producers(log_end, sealed.chain([(active.segment.as_ref(), active.position)]))
     }
 
+    /// The offset of the newest good snapshot at or below `at`, and those of its producers that have not expired.
+    pub(super) fn load_snapshot(&mut self, at: Offset) -> io::Result<(Offset, Producers)> {
+        self.snapshots.load(at, self.env.clock.wall(), self.args.producer_id_expiration_ms)
+    }
+
     /// The newest good snapshot at or below `at`, and from there on the batches in `segments`.
     fn load_producers<'s>(
         &mut self,
         at: Offset,
         segments: impl Iterator<Item = (&'s Segment, u64)>,
     ) -> io::Result<Producers> {
-        let now = self.env.clock.wall();
-        let (mut from, mut producers) =
-            self.snapshots.load(at, now, self.args.producer_id_expiration_ms)?;
+        let (mut from, mut producers) = self.load_snapshot(at)?;
         for (segment, len) in segments {
             from = replay(segment, len, from, at, &mut producers)?.max(from);
         }
-        producers.expire(now, self.args.producer_id_expiration_ms);
+        producers.expire(self.env.clock.wall(), self.args.producer_id_expiration_ms);
         Ok(producers)
     }
 }

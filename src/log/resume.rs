@@ -39,8 +39,7 @@ impl Recovery<'_> {
         let up_to = above
             .first()
             .map_or(recovery_point, |next| recovery_point.min(next.segment.base.plus(-1)));
-        let (now, expiration_ms) = (self.env.clock.wall(), self.args.producer_id_expiration_ms);
-        let (log_end, producers) = self.snapshots.load(up_to, now, expiration_ms)?;
+        let (log_end, producers) = self.load_snapshot(up_to)?;
         let lacks_aborted = !found.segment.has_aborted() && have_seen_markers(&producers);
         if log_end <= found.segment.base || lacks_aborted {
             return Ok(None);
@@ -55,10 +54,7 @@ impl Recovery<'_> {
     fn index_up_to(&self, found: &FoundSegment, end: Offset) -> io::Result<Option<ActiveSegment>> {
         let base = found.segment.base;
         let KeptEntries { counts, mut offset, mut time } = KeptEntries::read(found, end)?;
-        let largest = time
-            .map_or(LargestTimestamp::none(base), |TimeEntry { timestamp, offset }| {
-                LargestTimestamp { timestamp, offset }
-            });
+        let largest = LargestTimestamp::by_entry(time, base);
         let position = offset.map_or(0, |entry| u64::from(entry.position));
         let mut active = self.activate(
             Arc::new(found.segment.with_entries(counts)),

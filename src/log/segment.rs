@@ -9,6 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::access::Access;
 use super::batch_start::{BatchStart, StartScan};
+use super::format::time_index::TimeEntry;
 use super::index::{EntryCounts, SegmentIndex};
 use crate::env::{File, FileSystem, OpenMode};
 use crate::types::{Offset, Timestamp};
@@ -281,6 +282,11 @@ pub(super) struct LargestTimestamp {
 }
 
 impl LargestTimestamp {
+    /// As the last entry of the time index of the segment at `base` says.
+    pub(super) fn by_entry(last: Option<TimeEntry>, base: Offset) -> Self {
+        last.map_or(Self::none(base), |TimeEntry { timestamp, offset }| Self { timestamp, offset })
+    }
+
     /// Of no records at all.
     pub(super) const fn none(base: Offset) -> Self {
         Self { timestamp: Timestamp::NONE, offset: base }
@@ -416,10 +422,7 @@ impl Segment {
             return Ok(*known);
         }
         let last = self.index.last_time(|| self.files.open_once(FileKind::TimeIndex))?;
-        let largest = last.map_or(LargestTimestamp::none(self.base), |entry| LargestTimestamp {
-            timestamp: entry.timestamp,
-            offset: entry.offset,
-        });
+        let largest = LargestTimestamp::by_entry(last, self.base);
         Ok(*self.largest.get_or_init(|| largest))
     }
 }
