@@ -53,26 +53,23 @@ impl Broker {
         }
     }
 
+    /// Afterwards nobody changes a file but through a partition that is open, and no further one is opened.
     fn end_background(&self) {
         self.shutdown.request();
-        // Housekeeping holds no state of its own: aborted between two jobs, it leaves nothing half done.
-        if let Some(task) = self.housekeeping.lock().take() {
-            task.abort();
-        }
         self.groups.close();
         self.transactions.close();
+        // In one group, and first: the recovery or removal of a large log may take longer than the stop is given.
+        self.partitions.open_partitions().iter().for_each(sync_unless_resting);
         self.cleaner.close();
         self.moves.close();
+        self.wait_for_housekeeping();
+        self.partitions.close();
     }
 
     fn close_partitions(&self) -> Result<(), CloseError> {
         let mut partitions = self.partitions.open_partitions();
         for partition in &partitions {
             partition.retire();
-            // In one group, before the logs are closed one by one. Those that rest may be more than can be open at once.
-            if !partition.lock().rests() {
-                partition.queue_sync();
-            }
             // Closing moves the recovery point.
             partition.directory().mark_changed();
         }
@@ -101,6 +98,13 @@ impl Broker {
             );
         }
         outcome
+    }
+}
+
+/// Those that rest may be more than can be open at once.
+fn sync_unless_resting(partition: &Arc<Partition>) {
+    if !partition.lock().rests() {
+        partition.queue_sync();
     }
 }
 

@@ -6,8 +6,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tokio::task::JoinHandle;
-
 use super::Broker;
 use super::agenda::Job;
 use super::checkpoints::CHECKPOINTS;
@@ -23,12 +21,12 @@ const EXPIRY_INTERVAL_MS_MAX: i64 = 600_000;
 const EXPIRY_INTERVAL_MS_MIN: i64 = 1_000;
 
 impl Broker {
-    /// Starts the task; it ends when the shutdown is requested. The caller owns the handle.
-    pub(super) fn start_housekeeping(self: &Arc<Self>) -> JoinHandle<()> {
+    /// Starts the task; it ends when the shutdown is requested.
+    pub(super) fn start_housekeeping(self: &Arc<Self>) {
         self.agenda.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
         self.plan_expiry();
         let broker = Arc::clone(self);
-        env::spawn(async move {
+        drop(env::spawn(async move {
             loop {
                 tokio::select! {
                     () = broker.agenda.wait() => {}
@@ -40,14 +38,25 @@ impl Broker {
                     broker.shutdown.request();
                 }
             }
-        })
+        }));
     }
 
-    /// Runs what is due. Blocks.
+    /// Runs what is due, unless the broker stops: the stop and the next start see to what is left. Blocks.
     pub fn run_due_jobs(&self) {
-        for job in self.agenda.take_due() {
+        let _at_work = self.housekeeping.lock();
+        for job in self.until_shutdown(self.agenda.take_due()) {
             self.run_job(job);
         }
+    }
+
+    /// Blocks until the job that began before the shutdown was requested is over.
+    pub(super) fn wait_for_housekeeping(&self) {
+        drop(self.housekeeping.lock());
+    }
+
+    /// A stop waits for one of them, not for thousands.
+    fn until_shutdown<T>(&self, all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+        all.into_iter().take_while(|_| !self.shutdown.is_requested())
     }
 
     fn run_job(&self, job: Job) {
@@ -132,7 +141,7 @@ impl Broker {
     }
 
     fn apply_retention(&self) {
-        for partition in self.partitions.open_partitions() {
+        for partition in self.until_shutdown(self.partitions.open_partitions()) {
             self.apply_retention_to(&partition);
         }
         self.apply_retention_to_closed();
@@ -144,7 +153,8 @@ impl Broker {
         if !self.partitions.cleaner_settings().enable {
             return;
         }
-        for closed in self.partitions.due_for_cleaning(self.env.files.as_ref()) {
+        for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
+        {
             if let Err(error) = closed.open() {
                 tracing::error!(partition = %closed.name(), %error, "a log cannot be opened for cleaning");
             }
@@ -155,7 +165,7 @@ impl Broker {
     /// expensive one a little later, so only those are opened from which something is to go.
     fn apply_retention_to_closed(&self) {
         let (files, now) = (self.env.files.as_ref(), self.env.clock.wall());
-        for closed in self.partitions.due_for_retention(files, now) {
+        for closed in self.until_shutdown(self.partitions.due_for_retention(files, now)) {
             match closed.open() {
                 Ok(partition) => self.apply_retention_to(&partition),
                 Err(error) => {
@@ -218,7 +228,7 @@ impl Broker {
     /// Puts logs to rest that nobody writes to; looks again later if there are others.
     fn rest_idle_logs(&self, directory: &Arc<DataDirectory>) {
         directory.begin_rest();
-        let here = self.partitions.open_in(directory);
+        let here = self.until_shutdown(self.partitions.open_in(directory));
         // Every one of them, whatever the first says.
         if here.filter(|partition| !partition.rest_if_idle()).count() > 0 {
             directory.mark_awake();

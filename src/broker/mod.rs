@@ -48,7 +48,6 @@ use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 
 use self::agenda::Agenda;
 pub use self::answer_memory::{AnswerMemory, AnswerPermit};
@@ -135,7 +134,8 @@ pub struct Broker {
     /// Number of the pass over idle producers that is planned.
     last_expiry: AtomicU64,
     shutdown: Shutdown,
-    housekeeping: Mutex<Option<JoinHandle<()>>>,
+    /// Held while jobs of the agenda run.
+    housekeeping: Mutex<()>,
 }
 
 impl Broker {

@@ -115,7 +115,7 @@ impl Broker {
                 last_expiry: AtomicU64::new(0),
                 changes: Mutex::new(()),
                 admin_turns: Arc::new(Semaphore::new(ADMIN_TURNS)),
-                housekeeping: Mutex::new(None),
+                housekeeping: Mutex::new(()),
             }
         });
         broker.start_background();
@@ -124,7 +124,7 @@ impl Broker {
     }
 
     fn start_background(self: &Arc<Self>) {
-        *self.housekeeping.lock() = Some(self.start_housekeeping());
+        self.start_housekeeping();
         self.start_recovery();
         self.load_shards_of::<Groups>();
         self.load_shards_of::<Transactions>();

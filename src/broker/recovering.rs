@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::Broker;
 use super::data_directory::DataDirectory;
-use super::registry::ClosedPartition;
+use super::registry::{ClosedPartition, OpenPartitionError};
 use crate::env::{self, Clock, Shutdown};
 
 /// How often it says how far it is, over all of its logs.
@@ -71,9 +71,13 @@ impl Recovering {
         while let Some(closed) = { self.left.lock().pop() }
             && !self.shutdown.is_requested()
         {
-            if let Err(error) = closed.open() {
-                self.failed.fetch_add(1, Ordering::Relaxed);
-                tracing::error!(partition = %closed.name(), %error, "recovery failed");
+            match closed.open() {
+                Ok(_) | Err(OpenPartitionError::Removed) => {}
+                Err(OpenPartitionError::Stopped) => return,
+                Err(error) => {
+                    self.failed.fetch_add(1, Ordering::Relaxed);
+                    tracing::error!(partition = %closed.name(), %error, "recovery failed");
+                }
             }
             self.one_is_done();
         }

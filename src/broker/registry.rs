@@ -13,7 +13,7 @@ mod unwritten;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 pub use self::open::{OpenPartitionError, open_together};
 pub use self::placement::{FailedDirectory, Placement};
@@ -44,6 +44,8 @@ pub struct PartitionRegistry {
     retention_looks: Mutex<HashMap<TopicPartition, Timestamp>>,
     /// Logs that are not open and that the cleaner needs not look at. Emptied when settings may have changed.
     cleaning_looks: Mutex<BTreeSet<TopicPartition>>,
+    /// Read for as long as a log is being opened or set aside; the stop writes it.
+    closed: RwLock<bool>,
 }
 
 /// What a registry needs.
@@ -99,7 +101,18 @@ impl PartitionRegistry {
             budget: args.budget,
             retention_looks: Mutex::default(),
             cleaning_looks: Mutex::default(),
+            closed: RwLock::new(false),
         })
+    }
+
+    /// From now on no log is opened or set aside. Blocks until those that are just now are done.
+    pub(super) fn close(&self) {
+        *self.closed.write() = true;
+    }
+
+    /// Holds [`Self::close`] up; `None` once that has begun. Never blocks.
+    fn enter(&self) -> Option<RwLockReadGuard<'_, bool>> {
+        self.closed.try_read().filter(|closed| !**closed)
     }
 
     /// The log directories.
@@ -180,6 +193,7 @@ impl PartitionRegistry {
     /// Brings settings and epochs in line with the newest image and drops topics that it no longer knows: their logs are
     /// closed and their directories set aside to be removed. Blocks.
     pub fn apply_image(&self) {
+        let Some(_in_use) = self.enter() else { return };
         let image = self.metadata.image();
         self.retention_looks.lock().clear();
         self.cleaning_looks.lock().clear();

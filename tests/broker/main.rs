@@ -21,6 +21,7 @@ mod group_transactions;
 mod groups;
 mod recovery;
 mod retention;
+mod stop;
 mod topic_deletion;
 mod transaction_cleaning;
 mod transactions;

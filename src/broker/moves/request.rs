@@ -118,7 +118,9 @@ impl From<OpenPartitionError> for MoveRequestError {
         match error {
             OpenPartitionError::Removed => Self::UnknownPartition,
             OpenPartitionError::Offline | OpenPartitionError::NoSuchDirectory(_) => Self::Offline,
-            OpenPartitionError::Log(_) => Self::Failed(error.to_string()),
+            OpenPartitionError::Stopped | OpenPartitionError::Log(_) => {
+                Self::Failed(error.to_string())
+            }
         }
     }
 }

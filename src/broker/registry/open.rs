@@ -27,6 +27,9 @@ pub enum OpenPartitionError {
         "it belongs in the log directory with directory.id={0}, which is not among log.dirs or could not be used: bring it back, or delete the topic"
     )]
     NoSuchDirectory(DirectoryId),
+    /// The broker stops, and its directories may be somebody else's already.
+    #[error("the broker stops")]
+    Stopped,
     /// Its files cannot be used.
     #[error(transparent)]
     Log(#[from] OpenError),
@@ -35,6 +38,7 @@ pub enum OpenPartitionError {
 impl ClosedPartition {
     /// Opens the log, recovering it if its directory was not stopped cleanly. Blocks; a second caller waits for the first.
     pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
+        let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
         let mut state = self.slot.lock();
         if state.removed {
             return Err(OpenPartitionError::Removed);

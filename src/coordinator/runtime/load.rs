@@ -37,6 +37,8 @@ impl<M: Machine> Shard<M> {
                 );
                 Some(self.state(replay))
             }
+            // The broker stops, and opens no more logs.
+            Ok(Err(_)) if self.is_closed() => None,
             Ok(Err(ShardLogError(error))) => {
                 tracing::error!(coordinator, shard, error, "the coordinator's log cannot be read");
                 None

@@ -161,6 +161,11 @@ impl<M: Machine> Shard<M> {
         }
     }
 
+    /// True once it takes no more commands.
+    pub(super) fn is_closed(&self) -> bool {
+        self.mailbox.lock().closed
+    }
+
     /// Sets an alarm for the next timer, unless there is one in time.
     pub(super) fn set_alarm(&self, due: Duration) {
         let mut mailbox = self.mailbox.lock();
