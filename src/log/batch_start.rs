@@ -5,9 +5,14 @@ use std::sync::Arc;
 
 use super::access::Access;
 use super::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
+use super::marker::read_marker;
+use super::producers::EndMarker;
 use super::scan::{Framing, MAGIC_END, frame};
 use crate::env::File;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+/// No marker of a transaction takes more; Kafka's have 78 bytes. A damaged length must not have a whole segment read at once.
+const MARKER_BYTES_MAX: u64 = 4 * 1024;
 
 /// First read of a scan; mostly it ends there.
 const BLOCK_BYTES_MIN: usize = 4 << 10;
@@ -43,6 +48,16 @@ impl BatchStart {
         let mut batch = vec![0; usize::try_from(self.size).map_err(io::Error::other)?];
         file.read_at(&mut batch, self.position)?;
         Ok(batch)
+    }
+
+    /// The marker that it is, if it is one, from the file that it was found in. Blocks.
+    pub(super) fn read_marker(&self, file: &dyn File) -> io::Result<Option<EndMarker>> {
+        match &self.header {
+            Some(header) if header.is_control() && self.size <= MARKER_BYTES_MAX => {
+                Ok(read_marker(header, &self.read_batch(file)?))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Reads the start of the batch that begins with `bytes`, which need not be all of it: [`HEADER_LEN`] bytes are

@@ -10,14 +10,10 @@ use std::path::Path;
 
 use super::found::FoundSegment;
 use super::log::Unsynced;
-use super::marker::read_marker;
 use super::producers::Producers;
 use super::recovery::Recovery;
 use super::segment::{FileKind, Segment};
 use crate::types::{Offset, Outcome};
-
-/// No marker of a transaction takes more; Kafka's have 78 bytes. A damaged length must not make this read a whole segment at once.
-const MARKER_BYTES_MAX: u64 = 4 * 1024;
 
 impl Recovery<'_> {
     /// Segments with aborted transactions and without their index are to be rebuilt.
@@ -97,10 +93,7 @@ fn aborts_records(
     let mut scan = segment.scan_once(segment.base, len)?;
     while let Some(start) = scan.next()? {
         let Some(header) = start.header else { continue };
-        let mut marker = None;
-        if header.is_control() && start.size <= MARKER_BYTES_MAX {
-            marker = read_marker(&header, &start.read_batch(scan.file().as_ref())?);
-        }
+        let marker = start.read_marker(scan.file().as_ref())?;
         let has_entry = match &mut producers {
             Some(producers) => {
                 producers.apply(&header, marker).and_then(|ended| ended.aborted()).is_some()

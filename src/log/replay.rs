@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use super::active::ActiveSegment;
-use super::marker::read_marker;
 use super::producers::Producers;
 use super::recovery::Recovery;
 use super::segment::Segment;
@@ -76,9 +75,7 @@ fn replay(
     let mut scan = segment.scan_once(from, len)?;
     while let Some(start) = scan.next()?.filter(|start| start.base_offset < to) {
         let Some(header) = start.header.filter(|_| start.last_offset >= from) else { continue };
-        let batch =
-            if header.is_control() { start.read_batch(scan.file().as_ref())? } else { Vec::new() };
-        producers.apply(&header, read_marker(&header, &batch));
+        producers.apply(&header, start.read_marker(scan.file().as_ref())?);
         end = start.last_offset.plus(1);
     }
     Ok(end)
