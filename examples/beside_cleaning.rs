@@ -6,6 +6,8 @@
 //! ```
 //!
 //! A request is due every millisecond, whether or not the last ones were answered, and its time counts from then.
+//! One stall of the disk of a tenth of a second decides the p99 of the round that it meets, on either side: so the last lines give the
+//! median of the rounds, and the percentiles of all their requests together.
 #![allow(
     missing_docs,
     clippy::disallowed_methods,
@@ -78,6 +80,7 @@ fn main() -> io::Result<()> {
     let mut connection = broker.connect()?;
     create(&mut connection, "probe", &[])?;
     let mut ratios = Vec::new();
+    let (mut all_alone, mut all_beside) = (Load::default(), Load::default());
     for round in 0..options.rounds {
         let topic = format!("compacted-{round}");
         let lazy = [
@@ -92,7 +95,7 @@ fn main() -> io::Result<()> {
         thread::sleep(Duration::from_secs(options.rest_seconds));
         let (alone, beside) = {
             let alone = Load::during(&broker, || {
-                thread::sleep(Duration::from_secs(5));
+                thread::sleep(Duration::from_secs(10));
                 Ok(())
             })?;
             let cpu = broker.cpu()?;
@@ -109,15 +112,18 @@ fn main() -> io::Result<()> {
             );
             (alone, beside)
         };
-        let ratio = beside.p99.as_secs_f64() / alone.p99.as_secs_f64();
+        let ratio = beside.millis(99) / alone.millis(99);
         println!(
             "round {round}: alone {alone}; while it cleans {beside}; p99 {ratio:.2} times as high"
         );
         ratios.push(ratio);
+        all_alone.add(alone);
+        all_beside.add(beside);
     }
     ratios.sort_by(f64::total_cmp);
     if let Some(median) = ratios.get(ratios.len() / 2) {
         println!("p99 {median:.2} times as high in the median of {ratios:.2?}");
+        println!("all rounds: alone {all_alone}; while it cleans {all_beside}");
     }
     Ok(())
 }
@@ -266,12 +272,9 @@ fn fill(connection: &mut Connection, topic: &str, bytes: u64) -> io::Result<()> 
     Ok(())
 }
 
-/// The times of requests at a fixed rate.
-struct Load {
-    p50: Duration,
-    p99: Duration,
-    requests: usize,
-}
+/// The times of requests at a fixed rate, shortest first.
+#[derive(Default)]
+struct Load(Vec<Duration>);
 
 impl Load {
     /// Loads the broker while `work` is done.
@@ -315,15 +318,22 @@ impl Load {
         let mut times = reader.join().expect("no panic")?;
         worked?;
         times.sort_unstable();
-        let at = |share: usize| times[(times.len() * share / 100).min(times.len() - 1)];
-        Ok(Self { p50: at(50), p99: at(99), requests: times.len() })
+        Ok(Self(times))
+    }
+
+    fn add(&mut self, other: Self) {
+        self.0.extend(other.0);
+        self.0.sort_unstable();
+    }
+
+    fn millis(&self, percentile: usize) -> f64 {
+        self.0[self.0.len() * percentile / 100].as_secs_f64() * 1e3
     }
 }
 
 impl std::fmt::Display for Load {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let millis = |time: Duration| time.as_secs_f64() * 1e3;
-        let (p50, p99) = (millis(self.p50), millis(self.p99));
-        write!(f, "p50 {p50:.2} ms, p99 {p99:.2} ms of {} requests", self.requests)
+        let [p50, p90, p99] = [50, 90, 99].map(|percentile| self.millis(percentile));
+        write!(f, "p50 {p50:.2}, p90 {p90:.2}, p99 {p99:.2} ms of {} requests", self.0.len())
     }
 }
