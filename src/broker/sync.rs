@@ -12,6 +12,7 @@ mod group;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -61,6 +62,14 @@ impl SyncQueues {
         }
     }
 
+    /// Blocks while the sync for clients lasts that is in flight now, if one is, and for `at_most`.
+    pub fn wait_for_sync_in_flight(&self, at_most: Duration) {
+        let mut state = self.clients.state.lock();
+        if state.in_flight {
+            self.clients.group_ended.wait_for(&mut state, at_most);
+        }
+    }
+
     /// Lets the threads end once they have synced what is listed.
     pub fn end(&self) {
         self.clients.end();
@@ -82,12 +91,14 @@ struct SyncQueue {
     of: DirectoryId,
     state: Mutex<QueueState>,
     pushed: Condvar,
+    group_ended: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 #[derive(Debug, Default)]
 struct QueueState {
     dirty: Vec<Arc<Partition>>,
+    in_flight: bool,
     closing: bool,
 }
 
@@ -103,6 +114,7 @@ impl SyncQueue {
             of,
             state: Mutex::default(),
             pushed: Condvar::new(),
+            group_ended: Condvar::new(),
             thread: Mutex::new(None),
         });
         let thread = spawn_thread("sync", {
@@ -152,6 +164,9 @@ impl SyncQueue {
     /// Swaps the queue for the empty `group`; false once the queue is closed and empty.
     fn next_group(&self, group: &mut Vec<Arc<Partition>>) -> bool {
         let mut state = self.state.lock();
+        state.in_flight = false;
+        // One load where nobody waits.
+        self.group_ended.notify_all();
         while state.dirty.is_empty() {
             if state.closing {
                 return false;
@@ -159,6 +174,7 @@ impl SyncQueue {
             self.pushed.wait(&mut state);
         }
         std::mem::swap(&mut state.dirty, group);
+        state.in_flight = true;
         true
     }
 }

@@ -1,4 +1,7 @@
 //! How fast a round goes (`log.cleaner.io.max.bytes.per.second`), whether it goes on, and how far it is.
+//!
+//! A sync is three or four requests to the disk, one after the other, and each may stand behind one of the cleaner's. So a step that
+//! has waited for the disk lets the sync in flight end before the next one begins.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::CleaningQueue;
 use crate::broker::partition::Partition;
-use crate::env::{Clock, give_way};
+use crate::env::{Clock, give_way, voluntary_switches};
 use crate::log::compaction::{Pace, Stop};
 use crate::observe::Gauge;
 
@@ -18,6 +21,9 @@ const STEP_BYTES: u64 = 64 << 10;
 /// Time that has passed counts up to this much: the work itself, and waits that took longer than asked. Without it the cleaner stays
 /// a third below its rate.
 const CREDIT: Duration = Duration::from_millis(5);
+
+/// A step waits for a sync at most so many times as long as it took: beside endless syncs the cleaner keeps a quarter of the time.
+const PATIENCE: u32 = 3;
 
 /// A rate that all threads share.
 #[derive(Debug)]
@@ -51,9 +57,29 @@ pub(super) struct RoundPace<'p> {
     pub(super) partition: &'p Partition,
     pub(super) throttle: &'p Throttle,
     pub(super) bytes_per_second: f64,
-    /// Moved since the last look.
-    pub(super) moved: Mutex<u64>,
+    /// Nobody else takes this lock; it is here because a pace is shared.
+    pub(super) step: Mutex<Step>,
     pub(super) left: BytesLeft<'p>,
+}
+
+/// The work of this thread since the last look.
+#[derive(Debug)]
+pub(super) struct Step {
+    moved_bytes: u64,
+    began: Duration,
+    /// Times that the thread had given up the CPU by itself.
+    switches: u64,
+}
+
+impl Step {
+    pub(super) fn begin(clock: &dyn Clock) -> Self {
+        Self { moved_bytes: 0, began: clock.monotonic(), switches: voluntary_switches() }
+    }
+
+    /// How long it may wait for a sync; `None` if the page cache has served it, and it was in nobody's way.
+    fn patience(&self, now: Duration, switches: u64) -> Option<Duration> {
+        (switches > self.switches).then(|| now.saturating_sub(self.began) * PATIENCE)
+    }
 }
 
 /// What a round still has to read, as part of a gauge; nothing once it is over.
@@ -100,14 +126,19 @@ impl RoundPace<'_> {
 
 impl Pace for RoundPace<'_> {
     fn go_on(&self, bytes: u64) -> Result<(), Stop> {
-        // Nobody else takes this lock; it is here because a pace is shared.
-        let mut moved = self.moved.lock();
-        *moved += bytes;
-        if *moved < STEP_BYTES {
+        let mut step = self.step.lock();
+        step.moved_bytes += bytes;
+        if step.moved_bytes < STEP_BYTES {
             return Ok(());
         }
+        let clock = self.throttle.clock.as_ref();
+        if let Some(patience) = step.patience(clock.monotonic(), voluntary_switches()) {
+            self.partition.directory().sync_queues().wait_for_sync_in_flight(patience);
+        }
         give_way();
-        self.look(std::mem::take(&mut moved))
+        let goes_on = self.look(step.moved_bytes);
+        *step = Step::begin(clock);
+        goes_on
     }
 
     fn has_read(&self, bytes: u64) {
@@ -158,6 +189,14 @@ mod tests {
         assert_eq!(gauge.get(), 30, "never less than nothing");
         drop((first, second));
         assert_eq!(gauge.get(), 0);
+    }
+
+    #[test]
+    fn only_a_step_that_needed_the_disk_waits_for_syncs_and_keeps_a_quarter_of_the_time() {
+        let ms = Duration::from_millis;
+        let step = Step { moved_bytes: STEP_BYTES, began: ms(10), switches: 7 };
+        assert_eq!(step.patience(ms(12), 7), None);
+        assert_eq!(step.patience(ms(12), 8), Some(ms(6)));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::pace::{BytesLeft, RoundPace, Throttle};
+use super::pace::{BytesLeft, RoundPace, Step, Throttle};
 use super::{CleaningQueue, choice};
 use crate::broker::agenda::{Agenda, Job};
 use crate::broker::partition::Partition;
@@ -209,7 +209,7 @@ impl Worker {
             partition,
             throttle: &self.tools.throttle,
             bytes_per_second: settings.io_max_bytes_per_second,
-            moved: Mutex::new(0),
+            step: Mutex::new(Step::begin(self.tools.env.clock.as_ref())),
             left: BytesLeft::new(
                 &self.tools.metrics.cleaner_bytes_left,
                 assessment.clean_bytes + 2 * assessment.cleanable_bytes,
