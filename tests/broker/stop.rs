@@ -69,7 +69,8 @@ async fn it_waits_for_a_log_that_is_being_recovered_and_closes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_waits_for_a_deletion() {
-    let node = Node::new();
+    // No checkpoint comes, which would sync the directory too.
+    let (node, _clock) = Node::in_frozen_time();
     let life = node.start();
     life.create("t", 1, &[]);
     life.send_value("t", "goes").await;
