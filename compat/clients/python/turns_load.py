@@ -238,6 +238,10 @@ class Administrator(Worker):
     def settle(self):
         self.producer.flush(PATIENCE)
 
+    def insist(self, request, already=None):
+        """Asks until there is an answer: what the client has given up on in a long outage may have happened all the same."""
+        self.retry(lambda: self.load.ask(request(), already))
+
     def mine(self):
         return [name for name, count in self.ledger.topics.items() if count and name.startswith("turns-made-")]
 
@@ -245,7 +249,7 @@ class Administrator(Worker):
         self.made += 1
         name = f"turns-made-{self.made}"
         partitions = self.random.randint(1, 4)
-        self.load.ask(self.admin.create_topics([NewTopic(name, partitions, 1)]), KafkaError.TOPIC_ALREADY_EXISTS)
+        self.insist(lambda: self.admin.create_topics([NewTopic(name, partitions, 1)]), KafkaError.TOPIC_ALREADY_EXISTS)
         self.ledger.topics[name] = partitions
         for _ in range(self.random.randrange(4)):
             self.producer.produce(name, value=f"{self.made}:", partition=0, on_delivery=self.delivered)
@@ -259,14 +263,14 @@ class Administrator(Worker):
     def delete(self):
         if len(self.mine()) > 3:
             name = self.random.choice(self.mine())
-            self.load.ask(self.admin.delete_topics([name]), KafkaError.UNKNOWN_TOPIC_OR_PART)
+            self.insist(lambda: self.admin.delete_topics([name]), KafkaError.UNKNOWN_TOPIC_OR_PART)
             self.ledger.topics[name] = None
 
     def grow(self):
         if self.mine():
             name = self.random.choice(self.mine())
             count = self.ledger.topics[name] + 1
-            self.load.ask(self.admin.create_partitions([NewPartitions(name, count)]), KafkaError.INVALID_PARTITIONS)
+            self.insist(lambda: self.admin.create_partitions([NewPartitions(name, count)]), KafkaError.INVALID_PARTITIONS)
             self.ledger.topics[name] = count
 
     def configure(self):
@@ -275,7 +279,7 @@ class Administrator(Worker):
                                          ("segment.ms", str(self.random.randint(5_000, 500_000)))])
         entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
         resource = ConfigResource(ResourceType.TOPIC, name, incremental_configs=[entry])
-        self.load.ask(self.admin.incremental_alter_configs([resource]))
+        self.insist(lambda: self.admin.incremental_alter_configs([resource]))
         self.ledger.configs[(name, key)] = value
 
     def delete_records(self):
@@ -313,7 +317,7 @@ class Load:
                          "fetch.wait.max.ms": 20, "fetch.queue.backoff.ms": 10, **COMMON})
 
     def ask(self, futures, already=None):
-        """Waits for answers; an outage is waited out, so that what was asked for is known to have happened."""
+        """Waits for answers; the error `already` counts as done."""
         for future in futures.values():
             try:
                 future.result(PATIENCE)
