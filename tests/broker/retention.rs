@@ -13,11 +13,9 @@ use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{Offset, Timestamp};
 
 use crate::support::batches::batch;
-use crate::support::broker::{LONG, Life, Node, only, values_in};
+use crate::support::broker::{LONG, Life, Node, PASS_MS, only, values_in};
 use crate::support::logs::bytes_of;
 
-/// Time between two passes of retention.
-const PASS_MS: i64 = 300_000;
 /// Far more than any test needs.
 const PASSES_MAX: usize = 100_000;
 

@@ -6,12 +6,10 @@ use std::time::Duration;
 use highwater::broker::{Lookup, OpenPartitionError};
 use tokio::sync::oneshot;
 
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{Life, Node, PASS_MS};
 
 /// A stop that waits for nothing is over by then. Where it is slower a test proves less, but does not fail.
 const QUICK_STOP: Duration = Duration::from_millis(500);
-/// Time between two passes of retention.
-const PASS_MS: i64 = 300_000;
 
 /// Work in the background that is held in the midst of a change of the disk.
 struct Held {

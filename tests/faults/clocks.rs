@@ -10,12 +10,10 @@ use highwater::log::Isolation;
 use highwater::types::{Outcome, TransactionVersion};
 
 use super::support::batches::{Sender, batch};
-use super::support::broker::{Life, Node, only};
+use super::support::broker::{Life, Node, PASS_MS, only};
 use super::support::transactions::Producer;
 
 const HOUR_MS: i64 = 3_600_000;
-/// Time between two passes of retention.
-const PASS_MS: i64 = 300_000;
 const EXPIRY_PASS_MS: i64 = 600_000;
 const STEPS: [i64; 2] = [6 * HOUR_MS, -6 * HOUR_MS];
 

@@ -6,13 +6,11 @@ use highwater::env::ManualClock;
 use highwater::metadata::{NewTopic, TopicRef};
 use highwater::types::{Offset, Timestamp, TopicName};
 
-use super::support::broker::{LONG, Life, NODE, Node, only};
+use super::support::broker::{LONG, Life, NODE, Node, PASS_MS, only};
 use super::support::simulated_disk::SimulatedDisk;
 use super::told::{Incarnation, SharedClock, Told, record, value};
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
-/// Time between two passes of retention; longer than `file.delete.delay.ms` and the interval of checkpoints.
-pub const PASS_MS: i64 = 300_000;
 
 /// Three records fill a segment.
 const SEGMENTS: (&str, &str) = ("internal.segment.bytes", "400");

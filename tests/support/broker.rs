@@ -33,6 +33,8 @@ use super::simulated_disk::SimulatedDisk;
 pub const NODE: BrokerId = BrokerId::new(1);
 /// Longer than any test; nothing waits for it.
 pub const LONG: Duration = Duration::from_secs(600);
+/// Time between two passes of retention.
+pub const PASS_MS: i64 = 300_000;
 
 /// A log directory that broker after broker opens.
 pub struct Node {
