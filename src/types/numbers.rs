@@ -73,7 +73,8 @@ impl Offset {
 
     /// The offset `count` records further on.
     pub const fn plus(self, count: i64) -> Self {
-        Self(self.0 + count)
+        // The base offset of a stored batch lies outside its checksum, and may be anything.
+        Self(self.0.saturating_add(count))
     }
 }
 
