@@ -61,13 +61,11 @@ impl RecoveryProgress for LogRecovery<'_> {
 
     fn scanned(&self, bytes: u64) {
         let of = self.bytes.load(Ordering::Relaxed);
-        if of == 0 {
-            // A damaged end after a clean stop, which nobody has announced.
-            return;
-        }
-        let before = self.scanned.fetch_add(bytes, Ordering::Relaxed);
-        self.metrics.recovery_bytes_left.add(-signed(bytes));
+        let before = self.scanned.load(Ordering::Relaxed);
+        // Damage that shows on the way has more scanned than was announced.
         let scanned = (before + bytes).min(of);
+        self.scanned.store(scanned, Ordering::Relaxed);
+        self.metrics.recovery_bytes_left.add(-signed(scanned - before));
         let reports = |scanned: u64| scanned / (of / REPORTS).max(1);
         if of >= TOLD_FROM_BYTES && reports(scanned) > reports(before) {
             self.tell(scanned, of);
@@ -114,7 +112,7 @@ mod tests {
         assert_eq!(left(), (2, 150));
         drop(first);
         assert_eq!(left(), (1, 50), "cut in its second segment");
-        second.scanned(50);
+        second.scanned(80);
         second.segment_done();
         assert_eq!(left(), (0, 0));
         drop(second);
