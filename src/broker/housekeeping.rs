@@ -143,6 +143,7 @@ impl Broker {
     fn apply_retention(&self) {
         for partition in self.until_shutdown(self.partitions.open_partitions()) {
             self.apply_retention_to(&partition);
+            save_searched_indexes(&partition);
         }
         self.apply_retention_to_closed();
         self.open_dirty_logs();
@@ -248,5 +249,14 @@ impl Broker {
             }
         }
         env::give_memory_back();
+    }
+}
+
+/// Writes the transaction indexes that readers have made anew. Blocks.
+fn save_searched_indexes(partition: &Partition) {
+    let mut appender = partition.lock();
+    if !partition.is_offline() && !partition.is_retired() && appender.log.has_searched_indexes() {
+        partition.unprepare();
+        appender.log.save_searched_indexes();
     }
 }

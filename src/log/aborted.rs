@@ -1,4 +1,4 @@
-//! Aborted transactions of a log, from the `.txnindex` files of its segments.
+//! Aborted transactions of a log, from the `.txnindex` files of its segments, or from what stands in for them (`unindexed`).
 //!
 //! A log may have very many, so a question reads no more of the files than it must: where it begins is searched, and it ends
 //! where nothing that matters was still open.
@@ -8,7 +8,7 @@ use std::io;
 use super::access::Access;
 use super::format::aborted_index::{self, AbortedEntry, ENTRY_LEN};
 use super::index::partition_point;
-use super::segment::{FileKind, Segment, SegmentList};
+use super::segment::{FileKind, Segment};
 use super::view::{AbortedTransaction, LogView};
 use crate::env::File;
 use crate::types::Offset;
@@ -18,9 +18,14 @@ const BLOCK_ENTRIES: usize = 120;
 
 impl LogView {
     /// Aborted transactions that overlap `from..to`, in the order of their markers. Blocks on the disk only where a segment that
-    /// matters has any.
+    /// matters may have any. Of an index that was lost nothing is listed for a range without a transactional batch.
     pub fn aborted_between(&self, from: Offset, to: Offset) -> io::Result<Vec<AbortedTransaction>> {
-        let entries = entries_between(&self.segments, from, to)?.into_iter();
+        let is_in_doubt = self.with_aborted(from).any(|(_, segment)| segment.unindexed().is_some());
+        let needs_search = is_in_doubt && self.has_transactional(from, to)?;
+        let segments = self
+            .with_aborted(from)
+            .filter(|(_, segment)| needs_search || segment.unindexed().is_none());
+        let entries = self.entries_of(segments, from, to)?.into_iter();
         let found = entries.map(|entry| AbortedTransaction {
             producer_id: entry.producer_id,
             first_offset: entry.first_offset,
@@ -41,9 +46,40 @@ impl LogView {
 
     /// False if no transaction was aborted from `from` on, so that [`LogView::aborted_between`] finds nothing and does not block.
     pub fn may_have_aborted(&self, from: Offset) -> bool {
-        let first = self.segments.number_of(from);
-        let mut segments = (first..).map_while(|number| self.segments.get(number));
-        segments.any(|segment| segment.may_have_aborted(from))
+        self.with_aborted(from).next().is_some()
+    }
+
+    /// The entries of all that overlap `from..to`, for one who has met a transactional batch there. Blocks.
+    pub(super) fn aborted_entries(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> io::Result<Vec<AbortedEntry>> {
+        self.entries_of(self.with_aborted(from), from, to)
+    }
+
+    fn with_aborted(&self, from: Offset) -> impl Iterator<Item = (usize, &Segment)> {
+        self.segments.holding(from).filter(move |(_, segment)| segment.may_have_aborted(from))
+    }
+
+    /// In the order of their markers (Kafka's `TransactionIndex.collectAbortedTxns`).
+    fn entries_of<'v>(
+        &self,
+        segments: impl Iterator<Item = (usize, &'v Segment)>,
+        from: Offset,
+        to: Offset,
+    ) -> io::Result<Vec<AbortedEntry>> {
+        let mut overlap = Overlap { from, to, found: Vec::new() };
+        for (number, segment) in segments {
+            let is_complete = match self.searched(number)? {
+                Some(searched) => overlap.take(&searched.aborted) || searched.stable_to >= to,
+                None => overlap.take_from_file(segment)?,
+            };
+            if is_complete {
+                break;
+            }
+        }
+        Ok(overlap.found)
     }
 
     /// An offset above all in the `len` bytes from the batch of `from` on.
@@ -63,44 +99,44 @@ impl LogView {
     }
 }
 
-/// The entries of those that overlap `from..to`, in the order of their markers (Kafka's `TransactionIndex.collectAbortedTxns`).
-/// Blocks.
-pub(super) fn entries_between(
-    segments: &SegmentList,
+/// Collects the entries that overlap `from..to`.
+struct Overlap {
     from: Offset,
     to: Offset,
-) -> io::Result<Vec<AbortedEntry>> {
-    let mut found = Vec::new();
-    let mut number = segments.number_of(from);
-    while let Some(segment) = segments.get(number) {
-        number += 1;
-        if !segment.may_have_aborted(from) {
-            continue;
-        }
-        let mut reader = EntryReader::open(segment, from)?;
-        while let Some(entries) = reader.next_block()? {
-            for entry in entries {
-                if entry.first_offset < to {
-                    found.push(entry);
-                }
-                // Nothing that began below `to` was still open here, so no later marker can concern it.
-                if entry.last_stable_offset >= to {
-                    return Ok(found);
-                }
-            }
-        }
-    }
-    Ok(found)
+    found: Vec<AbortedEntry>,
 }
 
-/// All entries of one segment. Blocks if there are any.
+impl Overlap {
+    /// True once no later marker can concern the range: nothing that began below its end was still open.
+    fn take(&mut self, entries: &[AbortedEntry]) -> bool {
+        for entry in &entries[entries.partition_point(|entry| entry.last_offset < self.from)..] {
+            if entry.first_offset < self.to {
+                self.found.push(*entry);
+            }
+            if entry.last_stable_offset >= self.to {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn take_from_file(&mut self, segment: &Segment) -> io::Result<bool> {
+        let mut reader = EntryReader::open(segment, self.from)?;
+        while let Some(entries) = reader.next_block()? {
+            if self.take(&entries) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// All entries of a segment's transaction index, which must be there. Blocks.
 pub(super) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
     let mut all = Vec::new();
-    if segment.has_aborted() {
-        let mut reader = EntryReader::open(segment, segment.base)?;
-        while let Some(entries) = reader.next_block()? {
-            all.extend(entries);
-        }
+    let mut reader = EntryReader::open(segment, segment.base)?;
+    while let Some(entries) = reader.next_block()? {
+        all.extend(entries);
     }
     Ok(all)
 }
@@ -122,9 +158,6 @@ impl<'a> EntryReader<'a> {
             return Err(invalid(aborted_index::AbortedIndexDamage::Length(len)));
         }
         let mut reader = Self { segment, file, next: 0, count: len / ENTRY_LEN, last: None };
-        if let Some(last) = reader.count.checked_sub(1) {
-            segment.note_last_aborted(reader.read(last, 1)?[0].last_offset);
-        }
         reader.next =
             partition_point(reader.count, |at| Ok(reader.read(at, 1)?[0].last_offset < from))?;
         Ok(reader)

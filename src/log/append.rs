@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::active::{ActiveSegment, ActiveState, Incoming};
 use super::batch::BatchHeader;
 use super::check::CheckedBatch;
+use super::format::aborted_index::AbortedEntry;
 use super::format::{leader_epochs, partition_metadata};
 use super::index::{EntryCounts, SegmentIndex};
 use super::log::Log;
@@ -159,7 +160,9 @@ impl Log {
         };
         self.prepare(epoch)?;
         self.roll_for(&incoming, now).map_err(|error| self.failed(error))?;
-        self.index_aborted(batch, &header).map_err(|error| self.write_failed(error))?;
+        if let Some(aborted) = self.aborted_by(batch, &header) {
+            self.index_aborted(&aborted, now)?;
+        }
         self.write(batch, &header, now).map_err(|error| self.write_failed(error))?;
         self.written(batch, &header, &incoming);
         Ok(Appended {
@@ -190,6 +193,7 @@ impl Log {
 
     /// Seals the active segment and begins a new one at the log end.
     pub(super) fn roll(&mut self, now: Timestamp) -> io::Result<()> {
+        self.spare_search()?;
         let finished = self.active.finish()?;
         self.snapshot_producers()?;
         let files = Arc::clone(&self.env.files);
@@ -264,17 +268,20 @@ impl Log {
         self.publish();
     }
 
-    /// Writes the entry that a marker calls for into the transaction index.
-    fn index_aborted(&mut self, batch: &CheckedBatch<'_>, header: &BatchHeader) -> io::Result<()> {
+    /// The entry that a marker calls for in the transaction index.
+    fn aborted_by(&self, batch: &CheckedBatch<'_>, header: &BatchHeader) -> Option<AbortedEntry> {
         if !header.is_control() {
-            return Ok(());
+            return None;
         }
-        let marker = read_marker(header, &batch.bytes);
-        let ended = marker.and_then(|marker| self.producers.ended_by(header, marker));
-        match ended.and_then(|ended| ended.aborted()) {
-            Some(aborted) => self.active.write_aborted(&aborted),
-            None => Ok(()),
+        self.producers.ended_by(header, read_marker(header, &batch.bytes)?)?.aborted()
+    }
+
+    fn index_aborted(&mut self, aborted: &AbortedEntry, now: Timestamp) -> Result<(), AppendError> {
+        // An index that began with this entry would hide for good that an earlier one was lost.
+        if self.active.segment.unindexed().is_some() {
+            self.roll(now).map_err(|error| self.failed(error))?;
         }
+        self.active.write_aborted(aborted).map_err(|error| self.write_failed(error))
     }
 
     fn write_failed(&mut self, error: io::Error) -> AppendError {

@@ -109,6 +109,7 @@ pub(super) struct StartScan {
     block: Vec<u8>,
     block_position: u64,
     block_len: usize,
+    block_len_max: usize,
 }
 
 impl StartScan {
@@ -124,8 +125,22 @@ impl StartScan {
         position: u64,
         end: u64,
     ) -> Self {
-        let block_len = BLOCK_BYTES_MIN;
-        Self { file, access, position, end, block: Vec::new(), block_position: 0, block_len }
+        let (block_len, block_len_max) = (BLOCK_BYTES_MIN, BLOCK_BYTES_MAX);
+        Self {
+            file,
+            access,
+            position,
+            end,
+            block: Vec::new(),
+            block_position: 0,
+            block_len,
+            block_len_max,
+        }
+    }
+
+    /// As [`StartScan::new`], of what is likely in the page cache: small reads, which step over most of a large batch.
+    pub(super) fn of_cached(file: Arc<dyn File>, position: u64, end: u64) -> Self {
+        Self { block_len_max: BLOCK_BYTES_MIN, ..Self::new(file, position, end) }
     }
 
     /// What is scanned.
@@ -165,7 +180,7 @@ impl StartScan {
         let read = self.access.read(self.file.as_ref(), &mut self.block, self.position)?;
         self.block.truncate(read);
         self.block_position = self.position;
-        self.block_len = (self.block_len * 2).min(BLOCK_BYTES_MAX);
+        self.block_len = (self.block_len * 2).min(self.block_len_max);
         Ok(())
     }
 }

@@ -14,13 +14,23 @@ use crate::env::FileSystem;
 use crate::types::Offset;
 
 /// A segment as its files are.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct FoundSegment {
     pub(super) segment: Arc<Segment>,
     /// Bytes of the `.log`.
     pub(super) len: u64,
     /// An index is missing or cannot be one.
     pub(super) must_be_rebuilt: bool,
+    pub(super) has_transaction_index: bool,
+}
+
+impl FoundSegment {
+    /// It is taken as it is, and ends at `end`. Without a transaction index, what was aborted in it remains to be seen.
+    pub(super) fn trust_up_to(&self, end: Offset) {
+        if !self.has_transaction_index && end > self.segment.base {
+            self.segment.set_unindexed(end);
+        }
+    }
 }
 
 /// All segments in order. Index files without a `.log` are removed.
@@ -70,19 +80,15 @@ fn find_segment(
     let counts = EntryCounts { offsets: offsets.unwrap_or(0), times: times.unwrap_or(0) };
     let index = Arc::new(SegmentIndex::new(base, counts));
     let segment = Segment::new(base, Arc::new(segment_files), index, len);
-    if names.contains(&file_name(base, FileKind::TransactionIndex)) {
-        segment.set_has_aborted();
-        must_be_rebuilt |= has_damaged_aborted(&segment)?;
+    let has_transaction_index = names.contains(&file_name(base, FileKind::TransactionIndex));
+    if has_transaction_index {
+        match aborted::read(&segment) {
+            Ok(aborted) => segment.set_aborted(&aborted),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => must_be_rebuilt = true,
+            Err(error) => return Err(error),
+        }
     }
-    Ok(FoundSegment { segment: Arc::new(segment), len, must_be_rebuilt })
-}
-
-fn has_damaged_aborted(segment: &Segment) -> io::Result<bool> {
-    match aborted::read(segment) {
-        Ok(_) => Ok(false),
-        Err(e) if e.kind() == io::ErrorKind::InvalidData => Ok(true),
-        Err(e) => Err(e),
-    }
+    Ok(FoundSegment { segment: Arc::new(segment), len, must_be_rebuilt, has_transaction_index })
 }
 
 /// Number of entries, `None` if the last one is torn.

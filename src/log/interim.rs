@@ -7,7 +7,6 @@
 use std::io;
 
 use super::log::Log;
-use super::lost::have_seen_markers;
 use super::segment::{FileKind, file_name};
 use super::snapshots;
 use crate::config::{Durability, TopicSettings};
@@ -55,12 +54,7 @@ impl Log {
 
     fn write_interim(&mut self) -> io::Result<()> {
         self.active.save_index()?;
-        let segment = &self.active.segment;
-        if !segment.has_aborted() && have_seen_markers(&self.producers) {
-            // An empty one says that none was lost (see `lost`).
-            segment.files.open_or_create(FileKind::TransactionIndex)?;
-            segment.set_has_aborted();
-        }
+        self.spare_search()?;
         // A roll or a stop right here writes it again, as Kafka has it.
         self.snapshot_at = None;
         self.interim.offsets.push(self.log_end);

@@ -12,7 +12,6 @@ use super::append::AppendError;
 use super::epochs::Epochs;
 use super::interim::Interim;
 use super::joins::{JoinGuard, StaleEpoch};
-use super::lost::{have_seen_markers, put_empty_index};
 use super::producers::Producers;
 use super::retention::WaitingFiles;
 use super::segment::{FileKind, SegmentFiles, SegmentList};
@@ -273,8 +272,9 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(failure.to_error());
         }
+        self.save_searched_indexes();
         if self.active.is_dirty() {
-            self.finish_aborted()?;
+            self.spare_search()?;
             let finished = self.active.finish()?;
             self.unsynced.files.extend(finished);
             self.unsynced.directories.push(self.directory.to_path_buf());
@@ -289,15 +289,6 @@ impl Log {
         self.settled = self.active_base();
         self.view.close_files();
         self.active.rest()
-    }
-
-    /// In a log with transactions a closed segment has its transaction index, so that a lost one shows (see `lost`).
-    fn finish_aborted(&mut self) -> io::Result<()> {
-        let segment = &self.active.segment;
-        if segment.has_aborted() || !have_seen_markers(&self.producers) {
-            return Ok(());
-        }
-        put_empty_index(segment, &self.directory, &mut self.unsynced)
     }
 
     /// Writes the producer state at the end of the log beside it, unless it is there or the log is empty.

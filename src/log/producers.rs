@@ -142,6 +142,11 @@ impl Producers {
         self.joins.give_up(id, guard);
     }
 
+    /// Has a transaction ended here, as far as producers are remembered?
+    pub(super) fn have_seen_markers(&self) -> bool {
+        self.by_id.values().any(|producer| producer.coordinator_epoch >= 0)
+    }
+
     /// First offset of the oldest open transaction.
     pub(super) fn first_unstable(&self) -> Option<Offset> {
         self.open.keys().next().copied()

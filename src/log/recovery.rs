@@ -19,7 +19,6 @@ use super::found::{FoundSegment, find_segments};
 use super::index::EntryCounts;
 use super::interim::Interim;
 use super::log::Unsynced;
-use super::lost::have_seen_markers;
 use super::marker::read_marker;
 use super::open::{LogStartCheckpoint, OpenLog, StartMode, unborn_segment};
 use super::producers::Producers;
@@ -112,8 +111,7 @@ impl<'a> Recovery<'a> {
 
     /// Does it all. Blocks.
     pub(super) fn run(&mut self) -> io::Result<Loaded> {
-        let mut found = find_segments(&self.env.files, &self.directory, &self.names)?;
-        self.look_for_lost_aborted(&mut found)?;
+        let found = find_segments(&self.env.files, &self.directory, &self.names)?;
         let resumed = self.resume(&found)?;
         let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end);
         let (mut sealed, ended) = self.load(found, resumed)?;
@@ -148,25 +146,6 @@ impl<'a> Recovery<'a> {
         Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at, interim })
     }
 
-    /// Where the log starts by its epochs, its base if they do not tell.
-    fn start_by_epochs(
-        &self,
-        sealed: &[Arc<Segment>],
-        (active, active_len, log_end): (&Arc<Segment>, u64, Offset),
-    ) -> io::Result<Offset> {
-        let (first, len, end) = match sealed {
-            [] => (active, active_len, log_end),
-            [first] => (first, first.sealed_len, active.base),
-            [first, second, ..] => (first, first.sealed_len, second.base),
-        };
-        let Some(start) = self.lost_log_start(first, len, end)? else { return Ok(first.base) };
-        tracing::warn!(
-            directory = %self.directory.display(), log_start = %start,
-            "the log-start checkpoint is missing, the log starts where its first epoch does"
-        );
-        Ok(start)
-    }
-
     /// What must be synced because recovery wrote it.
     pub(super) fn take_unsynced(&mut self) -> Unsynced {
         std::mem::take(&mut self.unsynced)
@@ -191,10 +170,11 @@ impl<'a> Recovery<'a> {
             let is_here =
                 |resumed: &mut Rebuilt| resumed.active.segment.base == segment.segment.base;
             let ended = if let Some(resumed) = resumed.take_if(is_here) {
-                self.scan_rest(resumed, segment.len)?
+                self.go_on(resumed, &segment, &sealed)?
             } else if segment.must_be_rebuilt || self.is_dirty(next_base) {
                 self.rebuild(&segment, &sealed)?
-            } else if next_base.is_some() {
+            } else if let Some(next_base) = next_base {
+                segment.trust_up_to(next_base);
                 sealed.push(segment.segment);
                 continue;
             } else {
@@ -216,7 +196,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// Without a recovery point a log may have more files to rebuild than the process may open.
-    pub(super) fn sync_if_many_are_open(&mut self) -> io::Result<()> {
+    fn sync_if_many_are_open(&mut self) -> io::Result<()> {
         if self.unsynced.files.len() < UNSYNCED_FILES_MAX {
             return Ok(());
         }
@@ -245,7 +225,7 @@ impl<'a> Recovery<'a> {
 
     /// Was the segment before `next_base` (the last one, if there is none) perhaps not whole on disk? One that ends right at the
     /// recovery point may have been the active one at that time: then what sealed it was written later.
-    pub(super) fn is_dirty(&self, next_base: Option<Offset>) -> bool {
+    fn is_dirty(&self, next_base: Option<Offset>) -> bool {
         match self.args.start {
             StartMode::Clean => false,
             StartMode::Unclean { recovery_point } => {
@@ -284,6 +264,7 @@ impl<'a> Recovery<'a> {
         if was_cut {
             self.cut(&found.segment, end, found.len, "it does not end with a whole batch")?;
         }
+        found.trust_up_to(log_end);
         let state = ActiveState {
             position: end,
             largest,
@@ -307,17 +288,47 @@ impl<'a> Recovery<'a> {
         let state =
             ActiveState { created: true, ..ActiveState::empty(base, self.env.clock.wall()) };
         let active = self.activate(segment, state);
-        self.scan_rest(Rebuilt { active, log_end: base, producers, aborted: Vec::new() }, found.len)
+        let mut rebuilt = Rebuilt { active, log_end: base, producers, aborted: Vec::new() };
+        self.scan_rest(&mut rebuilt, found.len)?;
+        // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
+        if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
+            self.write_beside_in_order(&mut rebuilt)?;
+        } else {
+            self.write_aborted(&rebuilt)?;
+        }
+        self.finish(rebuilt, found.len)
     }
 
-    /// Scans what is left of a segment of `len` bytes, and writes what lies beside it.
-    fn scan_rest(&mut self, so_far: Rebuilt, len: u64) -> io::Result<Ended> {
-        let Rebuilt { mut active, mut log_end, mut producers, mut aborted } = so_far;
-        let (segment, is_from_its_start) = (Arc::clone(&active.segment), active.position == 0);
+    /// Scans a segment from where `resume` has left it.
+    fn go_on(
+        &mut self,
+        mut rebuilt: Rebuilt,
+        found: &FoundSegment,
+        before: &[Arc<Segment>],
+    ) -> io::Result<Ended> {
+        let resumed_at = rebuilt.log_end;
+        self.scan_rest(&mut rebuilt, found.len)?;
+        if found.has_transaction_index {
+            self.write_aborted(&rebuilt)?;
+        } else if rebuilt.aborted.is_empty() {
+            rebuilt.active.segment.set_unindexed(resumed_at);
+        } else {
+            // The index is lost indeed, and may have had entries for what was not scanned.
+            let len = rebuilt.active.position;
+            let whole = self.rebuild(&FoundSegment { len, ..found.clone() }, before)?;
+            return Ok(Ended { was_cut: whole.was_cut || len < found.len, ..whole });
+        }
+        self.finish(rebuilt, found.len)
+    }
+
+    /// Scans what is left of a segment of `len` bytes, and cuts it at the first bad batch.
+    fn scan_rest(&mut self, so_far: &mut Rebuilt, len: u64) -> io::Result<()> {
+        let Rebuilt { active, log_end, producers, aborted } = so_far;
+        let segment = Arc::clone(&active.segment);
         let mut reader = BatchReader::new(segment.files.open(FileKind::Log)?, active.position, len);
         let mut reason = "it does not end with a whole batch".to_owned();
         while let Some((position, batch)) = reader.next()? {
-            match check_batch(&batch, position, segment.base, log_end) {
+            match check_batch(&batch, position, segment.base, *log_end) {
                 Ok(()) => {}
                 Err(Misfit::Bad(bad)) => {
                     reason = bad;
@@ -327,22 +338,21 @@ impl<'a> Recovery<'a> {
                     return Err(io::Error::new(io::ErrorKind::InvalidData, overflow));
                 }
             }
-            log_end = batch.last_offset().plus(1);
-            aborted.extend(self.take_in(&batch, &mut producers));
+            *log_end = batch.last_offset().plus(1);
+            aborted.extend(self.take_in(&batch, producers));
             active.written(&to_incoming(&batch), &self.args.settings);
             self.progress.scanned(batch.bytes().len() as u64);
         }
-        let was_cut = active.position < len;
-        if was_cut {
+        if active.position < len {
             self.cut(&segment, active.position, len, &reason)?;
         }
-        // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
-        let may_be_trusted = !self.is_dirty(Some(log_end)) || !aborted.is_empty();
-        if is_from_its_start && may_be_trusted {
-            self.write_beside_in_order(&mut active, &aborted, &producers)?;
-        } else {
-            self.write_aborted(&segment, &aborted, &producers)?;
-        }
+        Ok(())
+    }
+
+    /// Writes what else lies beside a scanned segment, which was found with `len` bytes.
+    fn finish(&mut self, rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
+        let Rebuilt { mut active, log_end, producers, .. } = rebuilt;
+        let was_cut = active.position < len;
         self.unsynced.files.extend(active.finish()?);
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.snapshots.write(log_end, &producers, &mut self.unsynced)?;
@@ -366,27 +376,20 @@ impl<'a> Recovery<'a> {
 
     /// Time and transaction index of a segment that the next recovery may trust. Until both are on disk it has no offset index, which
     /// has it rebuilt, by Kafka too; an offset index that is half made only slows readers down.
-    fn write_beside_in_order(
-        &mut self,
-        active: &mut ActiveSegment,
-        aborted: &[AbortedEntry],
-        producers: &Producers,
-    ) -> io::Result<()> {
-        self.env.files.remove_if_there(&active.segment.files.path(FileKind::OffsetIndex))?;
+    fn write_beside_in_order(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
+        self.env
+            .files
+            .remove_if_there(&rebuilt.active.segment.files.path(FileKind::OffsetIndex))?;
         self.env.files.sync_dir(&self.directory).map_err(SyncFailed::wrap)?;
-        self.write_aborted(&active.segment, aborted, producers)?;
-        self.unsynced.files.push(active.finish_times()?);
+        self.write_aborted(rebuilt)?;
+        self.unsynced.files.push(rebuilt.active.finish_times()?);
         self.sync_files()
     }
 
-    fn write_aborted(
-        &mut self,
-        segment: &Segment,
-        aborted: &[AbortedEntry],
-        producers: &Producers,
-    ) -> io::Result<()> {
+    fn write_aborted(&mut self, rebuilt: &Rebuilt) -> io::Result<()> {
+        let Rebuilt { active: ActiveSegment { segment, .. }, producers, aborted, .. } = rebuilt;
         let files = &segment.files;
-        if aborted.is_empty() && !have_seen_markers(producers) {
+        if aborted.is_empty() && !producers.have_seen_markers() {
             self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
         } else {
             // Never emptied first: after a crash right here, the entries below the recovery point are trusted.
@@ -395,7 +398,7 @@ impl<'a> Recovery<'a> {
             file.write_all_at(&entries, 0)?;
             file.set_len(entries.len() as u64)?;
             self.unsynced.files.push(file);
-            segment.set_has_aborted();
+            segment.set_aborted(aborted);
         }
         Ok(())
     }

@@ -15,7 +15,6 @@ use super::format::time_index::{self, TimeEntry, TimeIndex};
 use super::found::FoundSegment;
 use super::index::EntryCounts;
 use super::interim::step_bytes;
-use super::lost::have_seen_markers;
 use super::open::StartMode;
 use super::recovery::{Rebuilt, Recovery};
 use super::segment::{FileKind, LargestTimestamp, Segment};
@@ -40,12 +39,12 @@ impl Recovery<'_> {
             .first()
             .map_or(recovery_point, |next| recovery_point.min(next.segment.base.plus(-1)));
         let (log_end, producers) = self.load_snapshot(up_to)?;
-        let lacks_aborted = !found.segment.has_aborted() && have_seen_markers(&producers);
-        if log_end <= found.segment.base || lacks_aborted {
+        if log_end <= found.segment.base {
             return Ok(None);
         }
         let Some(active) = self.index_up_to(found, log_end)? else { return Ok(None) };
-        let mut aborted = aborted::read(&found.segment)?;
+        let mut aborted =
+            if found.has_transaction_index { aborted::read(&found.segment)? } else { Vec::new() };
         aborted.retain(|entry| entry.last_offset < log_end);
         Ok(Some(Rebuilt { active, log_end, producers, aborted }))
     }

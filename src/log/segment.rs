@@ -1,6 +1,7 @@
 //! One segment of a log: its files and how to find a batch in them.
 
 use std::io;
+use std::ops::Index;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,8 +10,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::access::Access;
 use super::batch_start::{BatchStart, StartScan};
+use super::format::aborted_index::AbortedEntry;
 use super::format::time_index::TimeEntry;
 use super::index::{EntryCounts, SegmentIndex};
+use super::unindexed::{Stretch, Unindexed};
 use crate::env::{File, FileSystem, OpenMode};
 use crate::types::{Offset, Timestamp};
 
@@ -248,10 +251,8 @@ impl Opened {
     }
 }
 
-/// There is no transaction index.
+/// Nothing was aborted.
 const NO_MARKER: i64 = i64::MIN;
-/// There is one, and what it ends with is not known.
-const SOME_MARKER: i64 = i64::MAX;
 
 /// A segment as readers see it. Immutable but for what the appender adds to the index of the active one.
 #[derive(Debug)]
@@ -264,8 +265,12 @@ pub(super) struct Segment {
     pub(super) index: Arc<SegmentIndex>,
     /// Of a sealed segment, once somebody asked.
     largest: OnceLock<LargestTimestamp>,
-    /// The last marker in the transaction index; [`NO_MARKER`] or [`SOME_MARKER`] if it is not known.
+    /// No marker above this offset aborts a transaction.
     last_aborted: AtomicI64,
+    /// Set while the log is opened, if the segment has no transaction index.
+    unindexed: OnceLock<Arc<Unindexed>>,
+    /// Offsets where readers have met no transactional batch.
+    pub(super) without_transactions: Stretch,
     /// It was said that records are missing.
     told_of_gap: AtomicBool,
 }
@@ -307,6 +312,8 @@ impl Segment {
             index,
             largest: OnceLock::new(),
             last_aborted: AtomicI64::new(NO_MARKER),
+            unindexed: OnceLock::new(),
+            without_transactions: Stretch::empty(),
             told_of_gap: AtomicBool::new(false),
         }
     }
@@ -328,19 +335,16 @@ impl Segment {
         Self::new(self.base, Arc::clone(&self.files), index, self.sealed_len)
     }
 
-    /// True if the segment has a transaction index.
-    pub(super) fn has_aborted(&self) -> bool {
-        self.last_aborted.load(Ordering::Acquire) != NO_MARKER
-    }
-
     /// False if no transaction was aborted by a marker at or above `from`.
     pub(super) fn may_have_aborted(&self, from: Offset) -> bool {
         self.last_aborted.load(Ordering::Acquire) >= from.get()
     }
 
-    /// There is a transaction index, which nobody has read yet.
-    pub(super) fn set_has_aborted(&self) {
-        self.last_aborted.store(SOME_MARKER, Ordering::Release);
+    /// These are the entries of its transaction index.
+    pub(super) fn set_aborted(&self, entries: &[AbortedEntry]) {
+        if let Some(last) = entries.last() {
+            self.add_aborted(last.last_offset);
+        }
     }
 
     /// A transaction was aborted by a marker at `marker`, which is the last one.
@@ -348,15 +352,23 @@ impl Segment {
         self.last_aborted.store(marker.get(), Ordering::Release);
     }
 
-    /// The transaction index was read and ends with a marker at `marker`. What was added meanwhile is newer.
-    pub(super) fn note_last_aborted(&self, marker: Offset) {
-        let relaxed = Ordering::Relaxed;
-        let _ = self.last_aborted.compare_exchange(SOME_MARKER, marker.get(), relaxed, relaxed);
+    /// It has no transaction index, and any marker below `end` may abort a transaction.
+    pub(super) fn set_unindexed(&self, end: Offset) {
+        self.unindexed.get_or_init(Arc::default);
+        self.add_aborted(end.plus(-1));
+    }
+
+    /// What stands in for its transaction index.
+    pub(super) fn unindexed(&self) -> Option<&Unindexed> {
+        self.unindexed.get().map(Arc::as_ref)
     }
 
     /// Takes over what is known of another segment's transaction index, which becomes that of this one.
     pub(super) fn inherit_aborted(&self, other: &Self) {
         self.last_aborted.store(other.last_aborted.load(Ordering::Acquire), Ordering::Release);
+        if let Some(unindexed) = other.unindexed.get() {
+            self.unindexed.get_or_init(|| Arc::clone(unindexed));
+        }
     }
 
     /// Somebody reads at `from`, in this segment, and finds the next batch in a later one: nothing but compaction leaves a log like
@@ -459,6 +471,11 @@ impl SegmentList {
         self.sealed.partition_point(|segment| segment.base <= offset).saturating_sub(1)
     }
 
+    /// The segments that hold `offset` and all behind it, with their numbers.
+    pub(super) fn holding(&self, offset: Offset) -> impl Iterator<Item = (usize, &Segment)> {
+        (self.number_of(offset)..=self.sealed.len()).map(|number| (number, &self[number]))
+    }
+
     /// Segment number `number`.
     pub(super) fn get(&self, number: usize) -> Option<&Arc<Segment>> {
         match number.cmp(&self.sealed.len()) {
@@ -466,5 +483,13 @@ impl SegmentList {
             std::cmp::Ordering::Equal => Some(&self.active),
             std::cmp::Ordering::Greater => None,
         }
+    }
+}
+
+impl Index<usize> for SegmentList {
+    type Output = Segment;
+
+    fn index(&self, number: usize) -> &Segment {
+        self.get(number).expect("the number of a segment of this list")
     }
 }

@@ -1,18 +1,20 @@
 //! Transactions in the directories of Apache Kafka: known here as Kafka describes them, and those that it left open go on and end.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater::broker::OffsetQuery;
 use highwater::coordinator::transactions::{ListFilter, TransactionCommand, TransactionReply};
+use highwater::env::ManualClock;
 use highwater::log::Isolation;
 use highwater::types::{
-    Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
+    Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
 };
 use serde_json::{Value, json};
 
 use TransactionVersion::{V1, V2};
 
-use crate::support::broker::{Life, Node, only};
+use crate::support::broker::{Life, Node, PASS_MS, only};
 use crate::support::golden::Golden;
 use crate::support::transactions::{Producer, describe};
 
@@ -124,4 +126,21 @@ async fn what_kafka_left_open_goes_on_and_ends_here() {
             life.stop().await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_transaction_index_is_back_soon_after_it_was_needed() {
+    // Before Kafka wrote them: the pass of retention must not take the segments.
+    let clock = Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000)));
+    let node = Node { clock: clock.clone(), ..taken("clean-4.4").0 };
+    let index = node.path().join("txn-0/00000000000000000000.txnindex");
+    let kafkas = std::fs::read(&index).unwrap();
+    std::fs::remove_file(&index).unwrap();
+    let life = node.start();
+    let fetch = life.fetch_as(Isolation::ReadCommitted, life.fetch_of("txn", 0, 0), None);
+    assert!(!only(fetch.finish().await).unwrap().aborted.expect("a list").is_empty());
+    clock.advance_ms(PASS_MS);
+    life.broker.run_due_jobs();
+    assert_eq!(std::fs::read(&index).unwrap(), kafkas);
+    life.stop().await;
 }

@@ -222,3 +222,17 @@ fn a_first_cleaning_leaves_what_kafka_leaves() {
 fn a_second_cleaning_behind_the_delete_horizon_leaves_what_kafka_leaves() {
     compare("in2", "twice");
 }
+
+#[test]
+fn aborted_records_supersede_nothing_when_their_indexes_are_lost() {
+    let root = golden::unpack("compaction", "data.tar.gz");
+    for topic in ["transactions", "transactions-kept"] {
+        let [before, after] = ["in", "once"].map(|side| root.path().join(side));
+        let cleaning = Cleaning { before, after, topic };
+        let directory = cleaning.partition(&cleaning.before);
+        let indexes = files(&directory, ".txnindex");
+        assert!(!indexes.is_empty());
+        indexes.keys().for_each(|name| std::fs::remove_file(directory.join(name)).unwrap());
+        cleaning.compare();
+    }
+}

@@ -167,10 +167,7 @@ fn opening_and_closing_changes_no_file() {
                 None => assert!(name.ends_with(".snapshot"), "{partition}/{name}"),
             }
         }
-        for (name, bytes) in after.iter().filter(|(name, _)| !before.contains_key(*name)) {
-            // So that a transaction index that is lost later shows.
-            assert!(name.ends_with(".txnindex") && bytes.is_empty(), "{partition}/{name}");
-        }
+        assert!(after.keys().all(|name| before.contains_key(name)), "{partition}");
     }
 }
 
@@ -355,20 +352,22 @@ fn what_is_missing_after_a_clean_stop_is_made_anew() {
     }
 }
 
-/// With an index in each of them, the segments of a log are not looked through for aborted transactions again.
+/// With an index in each of them, the segments of a log are not searched for aborted transactions again.
 #[test]
-fn a_lost_transaction_index_is_looked_for_once() {
-    let golden = Golden::unpack("clean-4.4", "data.tar.gz");
+fn lost_transaction_indexes_come_back_as_kafka_had_them() {
+    let [kafkas, golden] = [(); 2].map(|()| Golden::unpack("clean-4.4", "data.tar.gz"));
     remove_all(&golden, &["txnindex"]);
     for partition in ["txn-0", "txn-1", "compacted-txn-0"] {
         let mut log = Log::open(args(&golden, partition, StartMode::Clean)).unwrap();
+        consume(log.view(), Isolation::ReadCommitted);
         log.close().unwrap();
-        let names = files(&golden.directory(partition));
-        let count = |kind: &str| names.keys().filter(|name| name.ends_with(kind)).count();
-        assert_eq!(count(".txnindex"), count(".log"), "{partition}");
+        let [kafkas, ours] = [&kafkas, &golden].map(|side| files(&side.directory(partition)));
+        for stem in kafkas.keys().filter_map(|name| name.strip_suffix(".log")) {
+            let name = format!("{stem}.txnindex");
+            let wanted = kafkas.get(&name).cloned().unwrap_or_default();
+            assert_eq!(ours.get(&name), Some(&wanted), "{partition}/{name}");
+        }
     }
-    let plain = files(&golden.directory("plain-0"));
-    assert!(!plain.keys().any(|name| name.ends_with(".txnindex")), "no transaction was there");
 }
 
 #[test]

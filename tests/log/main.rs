@@ -24,3 +24,4 @@ mod moving;
 mod resume;
 mod transaction_model;
 mod transactions;
+mod unindexed;

@@ -72,6 +72,14 @@ fn recover(disk: &SimulatedDisk, recovery_point: Offset) -> (Log, Scanned) {
     (Log::open_watched(OpenLog { start, ..args(disk) }, &scanned).unwrap(), scanned)
 }
 
+/// A recovery, and what a first reader of committed records sets off.
+fn repair(disk: &SimulatedDisk, recovery_point: Offset) -> Log {
+    let (mut log, _) = recover(disk, recovery_point);
+    log.view().aborted_between(Offset::ZERO, END).unwrap();
+    log.save_searched_indexes();
+    log
+}
+
 #[test]
 fn only_what_lies_above_the_recovery_point_is_scanned_however_often_it_is_killed() {
     for was_stopped in [false, true] {
@@ -139,7 +147,7 @@ fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
             }
             let [resumed, whole] = [END, Offset::ZERO].map(|recovery_point| {
                 let disk = disk.copy();
-                let (log, _) = recover(&disk, recovery_point);
+                let log = repair(&disk, recovery_point);
                 (log.active_producers(), files.each_ref().map(|file| disk.read(file).unwrap()))
             });
             assert!(resumed == whole, "{}: {damage}", file.display());
@@ -164,13 +172,13 @@ fn a_power_cut_in_a_repair_leaves_nothing_half_made_to_be_trusted() {
                 repaired.remove_file(lost).unwrap();
                 repaired.sync_dir(Path::new("/data/t-0")).unwrap();
                 repaired.cut_power_at(changes);
-                recover(&repaired, recovery_point).0.sync().unwrap();
+                repair(&repaired, recovery_point).sync().unwrap();
                 if repaired.has_power() {
                     break;
                 }
                 for seed in 0..8 {
                     let left = repaired.when_power_went(seed).unwrap();
-                    recover(&left, recovery_point);
+                    repair(&left, recovery_point);
                     assert!(
                         contents(&left) == contents(&disk),
                         "{lost:?}, {changes} changes, seed {seed}"
@@ -193,9 +201,8 @@ fn an_abort_without_records_is_no_sign_of_a_lost_index() {
         append(&mut log, &marker(9, 0, false, NOW.get() + 10));
         log.close().unwrap();
         disk.remove_file(&path(Offset::new(1), "txnindex")).unwrap();
-        let scanned = Scanned::default();
-        let log = Log::open_watched(args(&disk), &scanned).unwrap();
+        let log = open(&args(&disk));
         let aborted = log.view().aborted_between(Offset::ZERO, Offset::new(2)).unwrap();
-        assert_eq!([scanned.bytes.get() > 0, aborted.len() == 1], [has_records; 2]);
+        assert_eq!(aborted.len(), usize::from(has_records));
     }
 }

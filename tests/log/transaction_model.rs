@@ -1,11 +1,12 @@
 //! Transactions in a log against a model: many producers of both versions, markers that come late or twice, a high watermark
-//! that lags, rolls, restarts, retention, DeleteRecords. After every step consumers of both isolations find what the model says.
+//! that lags, rolls, restarts that lose transaction indexes, retention, DeleteRecords.
+//! After every step consumers of both isolations find what the model says.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use highwater::config::TopicSettings;
-use highwater::env::SeededRandom;
+use highwater::env::{FileSystem, SeededRandom};
 use highwater::log::batch::BatchHeader;
 use highwater::log::scan::scan;
 use highwater::log::{Admission, AppendError, Log, OpenLog, ReadLimit, StartMode};
@@ -222,6 +223,11 @@ impl Model {
         }
         let end = log.view().log_end.get();
         drop(log);
+        for file in self.disk.all_files() {
+            if file.extension().is_some_and(|kind| kind == "txnindex") && self.below(3) == 0 {
+                self.disk.remove_file(&file).expect("it is there");
+            }
+        }
         let log = self.open(start);
         assert_eq!(log.view().log_end.get(), end, "seed {}", self.seed);
         self.log_start = log.view().log_start.get();

@@ -112,6 +112,11 @@ impl<'r> Filter<'r> {
         Self { rules, transactions, records: Vec::new(), kept: Vec::new(), tally }
     }
 
+    /// As [`Transactions::announce`].
+    pub(super) fn announce(&mut self, entries: Vec<AbortedEntry>) {
+        self.transactions.announce(entries);
+    }
+
     /// Appends what stays of `batch`, one batch or nothing. What it returns belongs into the transaction index.
     pub(super) fn pass(
         &mut self,

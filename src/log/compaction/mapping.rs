@@ -5,7 +5,6 @@ use super::source::{CleaningSource, SegmentScan};
 use super::superseded::Superseded;
 use super::transactions::Transactions;
 use super::{CleanError, DirtyRange, Pace};
-use crate::log::aborted;
 use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::legacy::LegacyMessages;
 use crate::log::marker::read_marker;
@@ -43,9 +42,6 @@ impl Mapping<'_> {
     pub(super) fn run(mut self) -> Result<Offset, CleanError> {
         let DirtyRange { from, to } = self.range;
         let mut place = Place { end: from, transactions: Transactions::default() };
-        let segments = &self.source.view.segments;
-        let aborted = aborted::entries_between(segments, from, to).map_err(CleanError::of_read)?;
-        place.transactions.announce(aborted);
         for (segment, end) in self.source.segments_between(from, to) {
             if let Some(Stopped(full)) = self.map_segment(&segment, end, &mut place)? {
                 return match full {
@@ -68,6 +64,7 @@ impl Mapping<'_> {
     ) -> Result<Option<Stopped>, CleanError> {
         let mut scan =
             SegmentScan::begin(self.source, segment, end, self.range.from, self.read_bytes)?;
+        let mut aborted = self.source.aborted_in(segment.base.max(self.range.from)..end);
         loop {
             let Some(batch) = scan.next()? else { return Ok(None) };
             let (len, last_offset) = (batch.bytes().len(), batch.last_offset());
@@ -76,6 +73,7 @@ impl Mapping<'_> {
             if let Err(damage) = batch.verify() {
                 return Err(scan.damaged(len, damage));
             }
+            place.transactions.announce(aborted.due_at(&batch)?);
             let stopped = match batch.header() {
                 None => self.map_messages(&batch),
                 Some(header) if header.is_control() => {

@@ -12,6 +12,7 @@ use crate::log::batch_start::BatchStart;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
+use crate::log::unindexed::put_empty_index;
 use crate::types::{Offset, Timestamp};
 
 /// Where producers wait for syncs, the output goes to the disk in such pieces, one at a time. Each of their syncs also waits for what
@@ -165,11 +166,8 @@ impl<'s> Output<'s> {
         self.write_waiting()?;
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
         self.unsynced.extend(segment.finish()?);
-        let segment = &segment.segment;
-        if self.has_marker && !segment.has_aborted() {
-            // Of an abort whose data is gone only the marker is left: the index says that it was not lost (see `lost`).
-            self.unsynced.push(segment.files.open_or_create(FileKind::TransactionIndex)?);
-            segment.set_has_aborted();
+        if self.has_marker {
+            put_empty_index(&segment.segment)?;
         }
         Ok(())
     }

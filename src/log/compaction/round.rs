@@ -17,7 +17,6 @@ use super::swap::Replacement;
 use super::transactions::Transactions;
 use super::{CleanError, CleaningLimits, DirtyRange, Pace};
 use crate::env::ByteBudget;
-use crate::log::aborted;
 use crate::log::segment::Segment;
 use crate::types::{Offset, Timestamp};
 
@@ -150,9 +149,7 @@ impl SegmentWork<'_> {
         (rules, transactions, tally): (Rules<'_>, &mut Transactions, &mut Tally),
         output: &mut Output<'_>,
     ) -> Result<(), CleanError> {
-        let segments = &self.source.view.segments;
-        let aborted = aborted::entries_between(segments, segment.base, *end);
-        transactions.announce(aborted.map_err(CleanError::of_read)?);
+        let mut ahead = self.source.aborted_in(segment.base..*end);
         let mut filter = Filter::new(rules, transactions, tally);
         let mut scan =
             SegmentScan::begin(self.source, segment, *end, segment.base, self.limits.buffer_bytes)?;
@@ -160,6 +157,7 @@ impl SegmentWork<'_> {
         while let Some(batch) = scan.next()? {
             let len = batch.bytes().len();
             kept.clear();
+            filter.announce(ahead.due_at(&batch)?);
             let aborted = match filter.pass(&batch, &mut kept) {
                 Ok(aborted) => aborted,
                 Err(problem) => return Err(scan.damaged(len, problem)),

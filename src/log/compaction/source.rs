@@ -3,6 +3,7 @@
 //! A batch whose checksum is wrong ends the round: writing it anew would give it a right checksum, and a map of damaged keys would remove
 //! what is good.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use super::last_records::{LastRecord, LastRecords};
 use crate::config::{Durability, TopicSettings};
 use crate::env::Env;
 use crate::log::batch_reader::BatchReader;
+use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::log::Log;
 use crate::log::scan::StoredBatch;
 use crate::log::segment::{FileKind, Segment};
@@ -70,6 +72,33 @@ impl CleaningSource {
         let path = segment.files.path(FileKind::Log);
         let stat = self.env.files.stat(&path).map_err(CleanError::of_read)?;
         Ok(stat.map_or(Timestamp::NONE, |stat| stat.modified))
+    }
+
+    /// What was aborted in `range`, for one who is about to go through its batches.
+    pub(super) fn aborted_in(&self, range: Range<Offset>) -> AbortedAhead<'_> {
+        AbortedAhead { view: &self.view, range: Some(range) }
+    }
+}
+
+/// The aborted transactions of a range, looked up at its first transactional batch: a log without any is not searched for them.
+pub(super) struct AbortedAhead<'s> {
+    view: &'s LogView,
+    range: Option<Range<Offset>>,
+}
+
+impl AbortedAhead<'_> {
+    /// What must be announced in front of this batch.
+    pub(super) fn due_at(
+        &mut self,
+        batch: &StoredBatch<'_>,
+    ) -> Result<Vec<AbortedEntry>, CleanError> {
+        match self.range.take_if(|_| batch.header().is_some_and(|header| header.is_transactional()))
+        {
+            Some(range) => {
+                self.view.aborted_entries(range.start, range.end).map_err(CleanError::of_read)
+            }
+            None => Ok(Vec::new()),
+        }
     }
 }
 

@@ -1,0 +1,213 @@
+//! Transaction indexes that were lost, long after their producers were forgotten; and what it costs logs that have lost none.
+//!
+//! That indexes come out as Kafka's is in `golden_logs`, cleaning without them in `golden_compaction`, random losses in `transaction_model`.
+
+use std::path::{Path, PathBuf};
+
+use highwater::config::TopicSettings;
+use highwater::env::{FileSystem, OpenMode};
+use highwater::log::{Isolation, Log, OpenLog, StartMode};
+use highwater::types::{LeaderEpoch, Offset};
+
+use crate::support::batches::{Sender, batch, checked, marker};
+use crate::support::consumer::consume;
+use crate::support::logs::{NOW, open, open_args};
+use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+
+const DIRECTORY: &str = "/data/t-0";
+
+/// Four batches of data fill a segment.
+fn args(disk: &SimulatedDisk) -> OpenLog {
+    let settings = TopicSettings { segment_bytes: 22_000, ..TopicSettings::default() };
+    open_args(&disk.env(1), Path::new(DIRECTORY), settings)
+}
+
+/// An offset for each letter: `p` a plain record, `t` one in a transaction, `C` and `A` its commit and abort. Producers are forgotten
+/// at once, so that no snapshot knows of a transaction that has ended.
+fn write(log: &mut Log, script: &str) {
+    for letter in script.chars() {
+        let sender = Sender { id: 9, epoch: 0, sequence: 0, transactional: true };
+        let bytes = match letter {
+            'C' | 'A' => marker(9, 0, letter == 'C', NOW.get()),
+            _ => batch(&[(&[b'v'; 5_000], NOW.get())], (letter == 't').then_some(sender)),
+        };
+        log.append(&checked(&bytes), LeaderEpoch::new(0), NOW).unwrap();
+        log.expire_producers(NOW, 0);
+    }
+}
+
+fn committed_of(script: &str) -> Vec<i64> {
+    let is_committed = |at: usize| script[at..].matches(['C', 'A']).next() == Some("C");
+    let letters = script.char_indices();
+    let seen = letters.filter(|&(at, letter)| letter == 'p' || (letter == 't' && is_committed(at)));
+    seen.map(|(at, _)| at as i64).collect()
+}
+
+fn committed(log: &Log) -> Vec<i64> {
+    consume(log.view(), Isolation::ReadCommitted).offsets
+}
+
+fn files(disk: &SimulatedDisk, kind: &str) -> Vec<PathBuf> {
+    let all = disk.all_files().into_iter();
+    all.filter(|file| file.extension().is_some_and(|extension| extension == kind)).collect()
+}
+
+fn lose(disk: &SimulatedDisk, kind: &str) {
+    files(disk, kind).iter().for_each(|file| disk.remove_file(file).unwrap());
+    disk.sync_dir(Path::new(DIRECTORY)).unwrap();
+}
+
+fn without_indexes(script: &str) -> SimulatedDisk {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk));
+    write(&mut log, script);
+    log.close().unwrap();
+    lose(&disk, "txnindex");
+    disk
+}
+
+fn recover(disk: &SimulatedDisk, synced: &str) -> Log {
+    let start = StartMode::Unclean { recovery_point: Offset::new(synced.len() as i64) };
+    open(&OpenLog { start, ..args(disk) })
+}
+
+/// First offsets of what is listed for the record at `offset`.
+fn aborted_at(log: &Log, offset: i64) -> Vec<i64> {
+    let aborted = log.view().aborted_between(Offset::new(offset), Offset::new(offset + 1));
+    aborted.unwrap().iter().map(|aborted| aborted.first_offset.get()).collect()
+}
+
+fn reads_of<T>(disk: &SimulatedDisk, work: impl FnOnce() -> T) -> usize {
+    let before = disk.count(Touch::Read);
+    work();
+    disk.count(Touch::Read) - before
+}
+
+#[test]
+fn aborted_records_stay_hidden_wherever_they_lie() {
+    for script in ["ptAp", "tAtCpppppp", "pptppppppppAtCp", "pppppAtCtA"] {
+        let disk = without_indexes(script);
+        assert_eq!(committed(&open(&args(&disk.copy()))), committed_of(script), "{script}");
+        assert_eq!(committed(&recover(&disk, script)), committed_of(script), "{script}, killed");
+    }
+}
+
+#[test]
+fn a_transaction_over_several_segments_is_found_from_either_end_without_snapshots_too() {
+    let disk = without_indexes("pptppppppppAp");
+    for _ in ["with", "without"] {
+        for offset in [2, 11] {
+            assert_eq!(aborted_at(&open(&args(&disk)), offset), [2], "from {offset}");
+        }
+        lose(&disk, "snapshot");
+    }
+}
+
+#[test]
+fn what_is_written_before_anybody_reads_does_not_hide_the_loss() {
+    for more in ["tA", "tC", "ppppp"] {
+        let disk = without_indexes("tAp");
+        let mut log = open(&args(&disk));
+        write(&mut log, more);
+        // A producer that is remembered.
+        log.append(&checked(&marker(7, 0, true, NOW.get())), LeaderEpoch::new(0), NOW).unwrap();
+        log.take_interim_snapshot();
+        let killed = recover(&disk.copy(), "tAp");
+        log.close().unwrap();
+        for log in [killed, open(&args(&disk)), log] {
+            assert_eq!(committed(&log), committed_of(&format!("tAp{more}")), "{more}");
+        }
+    }
+}
+
+#[test]
+fn a_recovery_that_meets_an_abort_writes_the_whole_index() {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk));
+    write(&mut log, "tAp");
+    log.close().unwrap();
+    write(&mut log, "tA");
+    let index = files(&disk, "txnindex").remove(0);
+    let whole = disk.read(&index).unwrap();
+    lose(&disk, "txnindex");
+    recover(&disk, "tAp");
+    assert_eq!(disk.read(&index).unwrap(), whole);
+}
+
+#[test]
+fn neither_a_start_nor_a_read_goes_through_segments_that_it_does_not_need() {
+    let [short, long] = [8, 80].map(|transactions| {
+        let disk = without_indexes(&"tC".repeat(transactions));
+        reads_of(&disk, || aborted_at(&open(&args(&disk)), 0))
+    });
+    assert_eq!(short, long);
+}
+
+#[test]
+fn a_log_without_transactions_is_looked_at_once_and_gets_no_index() {
+    let disk = without_indexes("pppppp");
+    let mut log = open(&args(&disk));
+    assert_eq!(aborted_at(&log, 1), [0; 0]);
+    assert_eq!(reads_of(&disk, || aborted_at(&log, 1)), 0);
+    write(&mut log, "p");
+    assert!(!log.view().may_have_aborted(Offset::new(6)), "who follows the end asks no file");
+    log.close().unwrap();
+    assert!(files(&disk, "txnindex").is_empty());
+}
+
+#[test]
+fn readers_of_a_log_where_all_was_committed_here_ask_no_file() {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk));
+    for _ in 0..1_000 {
+        log.append(&checked(&marker(7, 0, true, NOW.get())), LeaderEpoch::new(0), NOW).unwrap();
+    }
+    log.close().unwrap();
+    assert!(log.active_base() > Offset::ZERO);
+    for log in [log, open(&args(&disk))] {
+        assert!(!log.view().may_have_aborted(Offset::ZERO));
+    }
+}
+
+#[test]
+fn a_read_that_fails_is_an_error_and_is_not_remembered() {
+    let disk = without_indexes("pptppppAp");
+    for what in [Touch::Open, Touch::Read] {
+        for after in 0.. {
+            let log = open(&args(&disk));
+            disk.break_at(Some(Fault { what, after, lasting: false, errno: libc::EIO }));
+            let answer = log.view().aborted_between(Offset::new(2), Offset::new(3));
+            disk.break_at(None);
+            assert_eq!(aborted_at(&log, 2), [2], "{what:?} {after}");
+            if let Ok(aborted) = answer {
+                assert!(after > 0 && aborted.len() == 1, "{what:?} {after}");
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_full_disk_hides_aborted_records_all_the_same() {
+    let disk = without_indexes("tAp");
+    disk.limit(disk.used_bytes());
+    for _ in 0..2 {
+        let mut log = open(&args(&disk));
+        assert_eq!(committed(&log), [2]);
+        log.close().unwrap();
+    }
+}
+
+#[test]
+fn no_index_is_written_of_a_damaged_segment() {
+    let second_batch = batch(&[(&[b'v'; 5_000], NOW.get())], None).len() as u64;
+    for damage in [&[0; 16][..], &i64::MAX.to_be_bytes()] {
+        let disk = without_indexes("tpAppppp");
+        let first = files(&disk, "log").into_iter().min().unwrap();
+        disk.open(&first, OpenMode::Existing).unwrap().write_all_at(damage, second_batch).unwrap();
+        let mut log = open(&args(&disk));
+        aborted_at(&log, 0);
+        log.close().unwrap();
+        assert!(!files(&disk, "txnindex").contains(&first.with_extension("txnindex")));
+    }
+}
