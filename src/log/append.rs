@@ -84,6 +84,8 @@ impl Log {
         let mut epochs = Arc::clone(&self.epochs);
         if epochs.is_newer(epoch) {
             epochs = Arc::new(epochs.with(epoch, self.log_end));
+        }
+        if epochs != self.saved_epochs {
             contents.push((LEADER_EPOCHS, leader_epochs::encode(epochs.entries())));
         }
         // First: epochs of what was written tell the next life that this was done.

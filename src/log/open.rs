@@ -38,7 +38,7 @@ pub enum StartMode {
 /// What is known of where a log starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStartCheckpoint {
-    /// The checkpoint was read; a log that it does not name starts with its first segment.
+    /// The checkpoint was read. It may lack what was deleted in the last minute of a Kafka that was killed.
     Read,
     /// There is no such file, although the directory is not new.
     Lost,
@@ -63,7 +63,7 @@ pub struct OpenLog {
     pub producer_id_expiration_ms: i64,
     /// How the last life ended.
     pub start: StartMode,
-    /// From the log-start checkpoint.
+    /// From the log-start checkpoint; the log starts higher up if its segments or its epochs say so.
     pub log_start: Offset,
     /// Whether that was there.
     pub log_start_checkpoint: LogStartCheckpoint,

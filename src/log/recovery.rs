@@ -19,8 +19,9 @@ use super::found::{FoundSegment, find_segments};
 use super::index::EntryCounts;
 use super::interim::Interim;
 use super::log::Unsynced;
+use super::lost::Stored;
 use super::marker::read_marker;
-use super::open::{LogStartCheckpoint, OpenLog, StartMode, unborn_segment};
+use super::open::{OpenLog, StartMode, unborn_segment};
 use super::producers::Producers;
 use super::progress::RecoveryProgress;
 use super::scan::StoredBatch;
@@ -112,6 +113,7 @@ impl<'a> Recovery<'a> {
     /// Does it all. Blocks.
     pub(super) fn run(&mut self) -> io::Result<Loaded> {
         let found = find_segments(&self.env.files, &self.directory, &self.names)?;
+        let lacks_epochs = self.epochs.entries().is_empty();
         let resumed = self.resume(&found)?;
         let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end);
         let (mut sealed, ended) = self.load(found, resumed)?;
@@ -127,11 +129,12 @@ impl<'a> Recovery<'a> {
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
         let first_base = sealed.first().map_or(ended.active.segment.base, |first| first.base);
-        let mut log_start = self.args.log_start.max(first_base);
-        if self.args.log_start_checkpoint == LogStartCheckpoint::Lost {
-            let active = (&ended.active.segment, ended.active.position, ended.log_end);
-            log_start = log_start.max(self.start_by_epochs(&sealed, active)?);
+        let stored = Stored::of(&sealed, &ended.active);
+        if lacks_epochs {
+            self.epochs = stored.epochs()?;
         }
+        let log_start =
+            self.log_start(&stored, self.args.log_start.max(first_base), ended.log_end)?;
         let producers = self.producers_at(ended.log_end, &sealed, &ended.active)?;
         let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
         // Until the recovery point has moved on, the next recovery begins there too.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use highwater::config::{CleanupPolicy, TopicSettings};
+use highwater::log::format::leader_epochs;
 use highwater::log::scan::scan;
 use highwater::log::{Isolation, Log, LogStartCheckpoint, LogView, OpenLog, StartMode, TimeQuery};
 use highwater::types::{Offset, Timestamp};
@@ -18,8 +19,9 @@ const INDEX_INTERVAL: i32 = 256;
 
 fn args(golden: &Golden, partition: &str, start: StartMode) -> OpenLog {
     let compact = partition.starts_with("compact") || partition.starts_with("__");
+    let delete = !compact || partition.starts_with("compact-delete");
     let settings = TopicSettings {
-        cleanup_policy: CleanupPolicy { delete: !compact, compact },
+        cleanup_policy: CleanupPolicy { delete, compact },
         index_interval_bytes: INDEX_INTERVAL,
         ..TopicSettings::default()
     };
@@ -382,6 +384,7 @@ fn deleted_records_do_not_come_back_without_the_checkpoint() {
             let args = OpenLog {
                 log_start: Offset::ZERO,
                 log_start_checkpoint: LogStartCheckpoint::Lost,
+                cleaned_to: Offset::new(golden.checkpoint("cleaner-offset-checkpoint", &partition)),
                 ..args(&golden, &partition, StartMode::Clean)
             };
             let log = Log::open(args).unwrap();
@@ -407,4 +410,22 @@ fn epochs_that_were_lost_do_not_hide_records() {
         expected["readUncommitted"]["sha256"],
         consume(log.view(), Isolation::ReadUncommitted).sha256
     );
+}
+
+#[test]
+fn lost_epochs_come_back_as_kafka_had_them() {
+    for fixture in ["clean-4.4", "clean-3.9"] {
+        let golden = Golden::unpack(fixture, "data.tar.gz");
+        for partition in ["plain-0", "segments-0", "trimmed-0", "txn-0"] {
+            let file = golden.directory(partition).join("leader-epoch-checkpoint");
+            let entries = || leader_epochs::decode(&std::fs::read(&file).unwrap()).unwrap();
+            let mut kafkas = entries();
+            std::fs::remove_file(&file).unwrap();
+            let mut log = Log::open(args(&golden, partition, StartMode::Clean)).unwrap();
+            log.close().unwrap();
+            // No batch tells of an epoch in which nothing was written.
+            kafkas.retain(|entry| entry.start < log.view().log_end);
+            assert_eq!(entries(), kafkas, "{fixture} {partition}");
+        }
+    }
 }

@@ -19,6 +19,7 @@ mod directory;
 mod golden_batches;
 mod golden_compaction;
 mod golden_logs;
+mod lost;
 mod model;
 mod moving;
 mod resume;

@@ -1,0 +1,100 @@
+//! Leader epochs and log starts whose checkpoints are lost or old. Kafka's own directories without them are in `golden_logs`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use highwater::config::{CleanupPolicy, TopicSettings};
+use highwater::env::{FileSystem, write_atomically};
+use highwater::log::{Log, OpenLog, StartMode};
+use highwater::types::{LeaderEpoch, Offset};
+
+use crate::support::batches::{batch, checked};
+use crate::support::logs::{NOW, open, open_args};
+use crate::support::simulated_disk::SimulatedDisk;
+
+const EPOCHS: &str = "/data/t-0/leader-epoch-checkpoint";
+/// The epoch of each batch. A batch has two records, a segment four batches.
+const WRITTEN_IN: [i32; 11] = [0, 0, 0, 0, 0, 0, 2, 2, 4, 4, 4];
+const END: i64 = 22;
+const STARTS: [StartMode; 3] = [
+    StartMode::Clean,
+    StartMode::Unclean { recovery_point: Offset::ZERO },
+    StartMode::Unclean { recovery_point: Offset::new(END) },
+];
+
+fn args(disk: &SimulatedDisk) -> OpenLog {
+    let settings = TopicSettings { segment_bytes: 22_000, ..TopicSettings::default() };
+    open_args(&disk.env(1), Path::new("/data/t-0"), settings)
+}
+
+fn append(log: &mut Log, epoch: i32) {
+    let bytes = batch(&[(&[b'v'; 2_500][..], NOW.get()); 2], None);
+    log.append(&checked(&bytes), LeaderEpoch::new(epoch), NOW).unwrap();
+}
+
+/// With these lines of `epoch start` in the place of its own.
+fn written_with(epochs: &[&str]) -> SimulatedDisk {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk));
+    WRITTEN_IN.iter().for_each(|epoch| append(&mut log, *epoch));
+    log.close().unwrap();
+    let text = format!("0\n{}\n{}", epochs.len(), epochs.join("\n"));
+    write_atomically(&disk, Path::new(EPOCHS), format!("{}\n", text.trim_end()).as_bytes())
+        .unwrap();
+    disk
+}
+
+fn start_of(args: &OpenLog) -> i64 {
+    open(args).view().log_start.get()
+}
+
+/// As a Kafka leaves it that is killed soon after DeleteRecords: epochs cut, the checkpoint not written yet.
+#[test]
+fn records_stay_deleted_whose_log_start_is_missing_or_old() {
+    let cuts: [(i64, &[&str]); 5] = [
+        (3, &["0 3", "2 12", "4 16"]),
+        (4, &["0 4", "2 12", "4 16"]),
+        (14, &["2 14", "4 16"]),
+        (19, &["4 19"]),
+        (END, &["4 22"]),
+    ];
+    for (deleted_to, epochs) in cuts {
+        let disk = written_with(epochs);
+        for (start, known) in STARTS.into_iter().flat_map(|start| [(start, 0), (start, 2)]) {
+            let args = OpenLog { start, log_start: Offset::new(known), ..args(&disk.copy()) };
+            assert_eq!(start_of(&args), deleted_to, "{start:?}, {known} in the checkpoint");
+        }
+    }
+}
+
+/// Kafka begins a lost list with its next epoch, or in a recovery with the first segment that it reads.
+#[test]
+fn epochs_that_kafka_has_begun_anew_hide_nothing() {
+    for epochs in [&["6 22"][..], &["4 16"], &["2 12", "4 16"], &["0 8", "2 12", "4 16"], &["4 30"]]
+    {
+        assert_eq!(start_of(&args(&written_with(epochs))), 0, "{epochs:?}");
+    }
+}
+
+#[test]
+fn nor_do_they_where_the_cleaner_may_have_joined_segments() {
+    let disk = written_with(&["0 4", "2 12", "4 16"]);
+    assert_eq!(start_of(&OpenLog { cleaned_to: Offset::new(8), ..args(&disk) }), 0);
+    let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    let settings = Arc::new(TopicSettings { cleanup_policy, ..TopicSettings::default() });
+    assert_eq!(start_of(&OpenLog { settings, ..args(&disk) }), 0);
+}
+
+#[test]
+fn lost_epochs_are_made_anew_before_anything_is_appended() {
+    for start in STARTS {
+        let [emptied, removed] = [(); 2].map(|()| written_with(&[]));
+        removed.remove_file(Path::new(EPOCHS)).unwrap();
+        for disk in [emptied, removed] {
+            append(&mut open(&OpenLog { start, ..args(&disk) }), 4);
+            let saved = disk.read(Path::new(EPOCHS)).unwrap().expect("it is back");
+            assert_eq!(String::from_utf8(saved).unwrap(), "0\n3\n0 0\n2 12\n4 16\n", "{start:?}");
+            assert_eq!(start_of(&OpenLog { start: STARTS[2], ..args(&disk) }), 0, "{start:?}");
+        }
+    }
+}
