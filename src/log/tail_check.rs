@@ -6,8 +6,10 @@
 //! are not looked at: a batch that was once whole on disk is not cut off for a flipped bit, its readers see the error.
 
 use std::io;
+use std::ops::Range;
 
 use super::access::Access;
+use super::format::time_index::TimeEntry;
 use super::found::FoundSegment;
 use super::index::{read_offset_entry, read_time_entry};
 use super::segment::{FileKind, LargestTimestamp, Segment};
@@ -38,7 +40,8 @@ pub(super) fn check_tail(found: &FoundSegment) -> io::Result<Result<TailCheck, &
     if !last_offset_entry_fits(segment, found.len)? {
         return Ok(Err("the last entry of the offset index points at no batch"));
     }
-    let mut largest = segment.largest_timestamp()?;
+    let last_times = last_time_entries(segment)?;
+    let mut largest = LargestTimestamp::by_entry(last_times.last().copied(), segment.base);
     let last_time_entry = largest.timestamp;
     let mut scan = segment.scan_from(Offset::new(i64::MAX), found.len, Access::Blocking)?;
     let mut end = scan.position();
@@ -61,7 +64,7 @@ pub(super) fn check_tail(found: &FoundSegment) -> io::Result<Result<TailCheck, &
     if log_end == segment.base {
         return Ok(Err("it holds no batch where it should"));
     }
-    if !time_index_fits(segment, log_end, largest.timestamp)? {
+    if !time_index_fits(&last_times, segment.base..log_end, largest.timestamp) {
         return Ok(Err("the time index does not belong to it"));
     }
     Ok(Ok(TailCheck { end, log_end, largest, last_time_entry }))
@@ -86,20 +89,21 @@ fn last_offset_entry_fits(segment: &Segment, len: u64) -> io::Result<bool> {
     Ok(batch.is_some_and(|batch| batch.last_offset == entry.offset))
 }
 
-/// A closed segment with timestamps has a closing entry, which lies in it.
-fn time_index_fits(segment: &Segment, log_end: Offset, largest: Timestamp) -> io::Result<bool> {
-    let Some(last) = segment.index.counts().times.checked_sub(1) else {
-        return Ok(largest == Timestamp::NONE);
-    };
-    let file = segment.files.open(FileKind::TimeIndex)?;
-    let entry = read_time_entry(file.as_ref(), segment.base, last)?;
-    if let Some(before) = last.checked_sub(1) {
-        let before = read_time_entry(file.as_ref(), segment.base, before)?;
-        if before.timestamp >= entry.timestamp || before.offset > entry.offset {
-            return Ok(false);
-        }
+/// The last two, or as many as there are.
+fn last_time_entries(segment: &Segment) -> io::Result<Vec<TimeEntry>> {
+    let count = segment.index.counts().times;
+    if count == 0 {
+        return Ok(Vec::new());
     }
-    Ok(entry.offset >= segment.base && entry.offset < log_end)
+    let file = segment.files.open_once(FileKind::TimeIndex)?;
+    let read = |at| read_time_entry(file.as_ref(), segment.base, at);
+    (count.saturating_sub(2)..count).map(read).collect()
+}
+
+/// A closed segment with timestamps has a closing entry, which lies in it.
+fn time_index_fits(last: &[TimeEntry], offsets: Range<Offset>, largest: Timestamp) -> bool {
+    let rise = last.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
+    last.last().map_or(largest == Timestamp::NONE, |entry| rise && offsets.contains(&entry.offset))
 }
 
 fn fits_segment(segment: &Segment, last_offset: Offset) -> bool {
