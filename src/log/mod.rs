@@ -56,6 +56,7 @@ mod tail_pool;
 #[cfg(test)]
 pub(crate) mod test_bytes;
 mod time_search;
+mod unfinished;
 mod unindexed;
 mod unseen;
 mod view;

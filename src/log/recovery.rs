@@ -64,13 +64,13 @@ pub(super) struct Recovery<'a> {
     pub(super) args: &'a OpenLog,
     pub(super) env: &'a Env,
     pub(super) directory: Arc<Path>,
-    names: BTreeSet<String>,
+    pub(super) names: BTreeSet<String>,
     pub(super) epochs: Epochs,
     pub(super) snapshots: SnapshotFiles,
     /// The state at an offset, kept from one recovered segment to the next.
     pub(super) carried: Option<(Offset, Producers)>,
     pub(super) unsynced: Unsynced,
-    progress: &'a dyn RecoveryProgress,
+    pub(super) progress: &'a dyn RecoveryProgress,
 }
 
 /// A segment and what lies beside it, as far as it has been gone through.
@@ -82,11 +82,11 @@ pub(super) struct Rebuilt {
 }
 
 /// The last segment as it was found or made, and where it ends.
-struct Ended {
-    active: ActiveSegment,
-    log_end: Offset,
+pub(super) struct Ended {
+    pub(super) active: ActiveSegment,
+    pub(super) log_end: Offset,
     /// Something was cut off: what follows in the log is not its continuation.
-    was_cut: bool,
+    pub(super) was_cut: bool,
 }
 
 impl<'a> Recovery<'a> {
@@ -137,16 +137,32 @@ impl<'a> Recovery<'a> {
             self.log_start(&stored, self.args.log_start.max(first_base), ended.log_end)?;
         let producers = self.producers_at(ended.log_end, &sealed, &ended.active)?;
         let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
-        // Until the recovery point has moved on, the next recovery begins there too.
-        let resumed_at =
-            resumed_at.filter(|at| (ended.active.segment.base..ended.log_end).contains(at));
-        self.snapshots.remove_stray(&bases.chain(resumed_at).collect(), ended.log_end)?;
-        let snapshot_at = self.snapshots.newest_up_to(ended.log_end);
+        let (snapshot_at, interim) = self.sort_snapshots(bases.collect(), &ended, resumed_at)?;
         ended.active.rest()?;
         let Ended { active, log_end, .. } = ended;
-        let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
-        let interim = Interim { offsets: Vec::from_iter(resumed_at), covered_bytes };
         Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at, interim })
+    }
+
+    /// Removes the snapshots that nobody needs. Of the others: the one at the end of the log, and those that the stop removes.
+    fn sort_snapshots(
+        &mut self,
+        mut needed: BTreeSet<Offset>,
+        Ended { active, log_end, .. }: &Ended,
+        resumed_at: Option<Offset>,
+    ) -> io::Result<(Option<Offset>, Interim)> {
+        let base = active.segment.base;
+        // Until the recovery point has moved on, the next recovery begins there too.
+        let resumed_at = resumed_at.filter(|at| (base..*log_end).contains(at));
+        needed.extend(resumed_at);
+        self.snapshots.remove_stray(&needed, *log_end)?;
+        let newest = self.snapshots.newest();
+        let (at_end, interim_at) = match active.is_dirty() {
+            // Left unfinished: nothing says that its snapshot was synced.
+            true => (None, newest.filter(|at| *at > base)),
+            false => (newest.filter(|at| at == log_end), resumed_at),
+        };
+        let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
+        Ok((at_end, Interim { offsets: Vec::from_iter(interim_at), covered_bytes }))
     }
 
     /// What must be synced because recovery wrote it.
@@ -175,7 +191,11 @@ impl<'a> Recovery<'a> {
             let ended = if let Some(resumed) = resumed.take_if(is_here) {
                 self.go_on(resumed, &segment, &sealed)?
             } else if segment.must_be_rebuilt || self.is_dirty(next_base) {
-                self.rebuild(&segment, &sealed)?
+                let rebuilt = self.scan_whole(&segment, &sealed)?;
+                match next_base.is_none() && self.may_stay_unfinished(&segment, &rebuilt)? {
+                    true => self.leave_unfinished(rebuilt)?,
+                    false => self.write_anew(rebuilt, segment.len)?,
+                }
             } else if let Some(next_base) = next_base {
                 segment.trust_up_to(next_base);
                 sealed.push(segment.segment);
@@ -285,6 +305,11 @@ impl<'a> Recovery<'a> {
 
     /// Scans a segment from its start and makes everything beside it anew.
     fn rebuild(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Ended> {
+        let rebuilt = self.scan_whole(found, before)?;
+        self.write_anew(rebuilt, found.len)
+    }
+
+    fn scan_whole(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Rebuilt> {
         let base = found.segment.base;
         let producers = self.producers_at_base(base, before)?;
         let segment = Arc::new(found.segment.with_entries(EntryCounts::default()));
@@ -293,13 +318,18 @@ impl<'a> Recovery<'a> {
         let active = self.activate(segment, state);
         let mut rebuilt = Rebuilt { active, log_end: base, producers, aborted: Vec::new() };
         self.scan_rest(&mut rebuilt, found.len)?;
+        Ok(rebuilt)
+    }
+
+    /// Writes all that lies beside a segment that was found with `len` bytes and scanned from its start.
+    fn write_anew(&mut self, mut rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
         // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
         if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
             self.write_beside_in_order(&mut rebuilt)?;
         } else {
             self.write_aborted(&rebuilt)?;
         }
-        self.finish(rebuilt, found.len)
+        self.finish(rebuilt, len)
     }
 
     /// Scans a segment from where `resume` has left it.

@@ -105,9 +105,9 @@ impl SnapshotFiles {
         Self { files, directory: directory.to_owned(), offsets }
     }
 
-    /// The newest snapshot, if it is at exactly this offset.
-    pub(super) fn newest_up_to(&self, at: Offset) -> Option<Offset> {
-        self.offsets.last().copied().filter(|&newest| newest == at)
+    /// Where the newest one is.
+    pub(super) fn newest(&self) -> Option<Offset> {
+        self.offsets.last().copied()
     }
 
     /// The state of the newest good snapshot at or below `at`, and its offset; nothing from offset 0 on if there is none.

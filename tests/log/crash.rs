@@ -301,6 +301,43 @@ fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_woul
     }
 }
 
+/// Short lives without transactions, whose recoveries mostly leave the last segment unfinished.
+#[test]
+fn kills_stops_and_power_cuts_in_any_order_leave_nothing_stale() {
+    let epoch = LeaderEpoch::new(0);
+    for seed in seeds() {
+        let (mut disk, mut world) = (SimulatedDisk::new(), World::new(seed));
+        for _ in 0..4 * LIVES {
+            let start = StartMode::Unclean { recovery_point: world.recovery_point };
+            let mut log = Log::open(args(&disk, seed, start, Offset::ZERO)).expect("it opens");
+            world.check(&log, seed);
+            world.check_producer(&mut log, epoch, seed);
+            world.sync(&mut log);
+            check(&disk, &directory(), Closed::No, Offset::ZERO);
+            // The directory of a log that was never written to need not be on disk.
+            for _ in 0..below(&world.random, 4).max(usize::from(world.appended.is_empty())) {
+                world.append(&mut log, epoch, (PRODUCER, false));
+            }
+            match below(&world.random, 4) {
+                0 => world.checkpoint(&mut log),
+                1 => disk = disk.crashed(world.random.next_u64()),
+                _ => {
+                    disk.cut_power_at(below(&world.random, 16));
+                    log.close().expect("the disk works");
+                    if let Some(left) = disk.when_power_went(world.random.next_u64()) {
+                        disk = left;
+                        continue;
+                    }
+                    (world.synced, world.recovery_point) =
+                        (log.view().log_end, log.recovery_point());
+                    disk = disk.crashed(world.random.next_u64());
+                    check(&disk, &directory(), Closed::Yes, Offset::ZERO);
+                }
+            }
+        }
+    }
+}
+
 #[test]
 fn a_full_disk_refuses_appends_and_nothing_else() {
     for limit_bytes in (900..6_000).step_by(137) {

@@ -181,7 +181,10 @@ fn rebuilt_indexes_are_kafkas_byte_for_byte() {
         let directory = golden.directory(&partition);
         let before = files(&directory);
         let start = StartMode::Unclean { recovery_point: Offset::ZERO };
-        drop(Log::open(args(&golden, &partition, start)).expect("opens"));
+        for name in before.keys().filter(|name| name.ends_with("index")) {
+            std::fs::remove_file(directory.join(name)).unwrap();
+        }
+        Log::open(args(&golden, &partition, start)).expect("opens").close().unwrap();
         let after = files(&directory);
         for (name, log) in before.iter().filter(|(name, _)| name.ends_with(".log")) {
             let stem = name.trim_end_matches(".log");

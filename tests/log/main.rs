@@ -25,4 +25,5 @@ mod moving;
 mod resume;
 mod transaction_model;
 mod transactions;
+mod unfinished;
 mod unindexed;

@@ -1,0 +1,87 @@
+//! A recovery of a small log writes nothing, unless something on disk tells of batches that are gone. Random power cuts are in `crash`.
+
+use std::path::{Path, PathBuf};
+
+use highwater::config::TopicSettings;
+use highwater::env::{FileSystem, OpenMode};
+use highwater::log::{Log, OpenLog, StartMode};
+use highwater::types::{LeaderEpoch, Offset};
+
+use crate::support::batches::{checked, one};
+use crate::support::logs::{NOW, open, open_args};
+use crate::support::simulated_disk::{SimulatedDisk, Touch};
+use crate::support::strict_check::{Closed, check};
+
+const DIRECTORY: &str = "/data/t-0";
+const RECORDS: i64 = 5;
+
+fn args(disk: &SimulatedDisk) -> OpenLog {
+    let settings = TopicSettings { index_interval_bytes: 1, ..TopicSettings::default() };
+    open_args(&disk.env(1), Path::new(DIRECTORY), settings)
+}
+
+fn path(base: i64, extension: &str) -> PathBuf {
+    format!("{DIRECTORY}/{base:020}.{extension}").into()
+}
+
+fn written() -> (SimulatedDisk, Log) {
+    let disk = SimulatedDisk::new();
+    let mut log = open(&args(&disk));
+    for record in 0..RECORDS {
+        log.append(&checked(&one(100, NOW.get() + record)), LeaderEpoch::new(0), NOW).unwrap();
+    }
+    (disk, log)
+}
+
+/// As the broker does it: what is kept is synced before anybody sees it.
+fn recover(disk: &SimulatedDisk, recovery_point: i64) -> Log {
+    let start = StartMode::Unclean { recovery_point: Offset::new(recovery_point) };
+    let mut log = open(&OpenLog { start, ..args(disk) });
+    log.sync().unwrap();
+    log
+}
+
+#[test]
+fn a_log_that_ends_at_its_recovery_point_is_only_read_and_complete_after_the_stop() {
+    for end in [Log::sync, Log::close] {
+        let (disk, mut log) = written();
+        end(&mut log).unwrap();
+        let changes = disk.count(Touch::Change);
+        let mut log = recover(&disk, RECORDS);
+        assert_eq!(disk.count(Touch::Change), changes);
+        log.close().unwrap();
+        for seed in 0..8 {
+            check(&disk.crashed(seed), Path::new(DIRECTORY), Closed::Yes, Offset::ZERO);
+        }
+    }
+}
+
+#[test]
+fn what_only_the_page_cache_had_is_on_disk_before_it_is_served() {
+    let (disk, _) = written();
+    let files = disk.all_files();
+    assert_eq!(recover(&disk, 0).recovery_point().get(), RECORDS);
+    assert_eq!(disk.all_files(), files);
+    for seed in 0..32 {
+        assert_eq!(recover(&disk.crashed(seed), 0).view().log_end.get(), RECORDS, "seed {seed}");
+    }
+}
+
+/// The power went during a stop, and the log has lost its last batch without a trace of its own.
+#[test]
+fn no_file_is_left_that_tells_of_a_batch_that_is_gone() {
+    let beside = [path(0, "index"), path(0, "timeindex"), path(RECORDS, "snapshot")];
+    for survivor in &beside {
+        let (disk, mut log) = written();
+        log.close().unwrap();
+        let file = disk.open(&path(0, "log"), OpenMode::Existing).unwrap();
+        file.set_len(file.len().unwrap() - one(100, NOW.get()).len() as u64).unwrap();
+        file.sync().unwrap();
+        beside.iter().filter(|file| *file != survivor).for_each(|f| disk.remove_file(f).unwrap());
+        disk.sync_dir(Path::new(DIRECTORY)).unwrap();
+        recover(&disk, RECORDS - 1);
+        for seed in 0..16 {
+            check(&disk.crashed(seed), Path::new(DIRECTORY), Closed::No, Offset::ZERO);
+        }
+    }
+}
