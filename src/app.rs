@@ -35,14 +35,6 @@ const ROOMY_LIMIT_BYTES: u64 = 1 << 30;
 /// Of sockets below it: Kafka's default.
 const SOCKET_BUFFER_BYTES: i32 = 100 << 10;
 
-/// The blocking pool has a thread for so many bytes of the budget: about twice what one holds beside it at most, in its stack and
-/// for decompressing.
-const BUDGET_BYTES_PER_THREAD: usize = 4 << 20;
-/// Whatever the budget: enough to keep a disk busy, and to leave some while administrators have their turns.
-const BLOCKING_THREADS_MIN: usize = 8;
-/// Whatever the budget: the runtime's own limit.
-const BLOCKING_THREADS_MAX: usize = 512;
-
 /// What a broker starts from.
 #[derive(Debug)]
 pub struct StartArgs {
@@ -231,9 +223,8 @@ pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -
 /// Most threads of the blocking pool; further work waits in its queue, a few pieces for each connection. Those that recover logs come
 /// on top, since they keep theirs for long.
 pub fn blocking_threads_max(settings: &BrokerSettings) -> usize {
-    let serving = settings.memory_bytes / BUDGET_BYTES_PER_THREAD;
     let recovering = settings.num_recovery_threads_per_data_dir * settings.log_dirs.len();
-    serving.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX) + recovering
+    settings.serving_threads() + recovering
 }
 
 /// What was changed while an earlier life of the broker ran, and can be changed only at a start.

@@ -12,9 +12,6 @@ use crate::env;
 use crate::metadata::MetadataError;
 use crate::storage::CleanShutdown;
 
-/// Logs that are closed at the same time.
-const CLOSING_THREADS_MAX: usize = 8;
-
 /// The first thing that went wrong in a stop. The directories that it concerns have no mark of a clean one: the next start recovers
 /// them.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +75,7 @@ impl Broker {
         }
         // The last are closed first, and give their descriptors to the others.
         partitions.sort_by_cached_key(|partition| !partition.lock().rests());
-        let closed = close_logs(partitions);
+        let closed = close_logs(partitions, self.partitions.logs_at_a_time());
         for directory in self.partitions.directories() {
             self.checkpoint(directory);
         }
@@ -109,8 +106,8 @@ fn sync_unless_resting(partition: &Arc<Partition>) {
 }
 
 /// Closes logs, several at a time: each waits for a few small syncs.
-fn close_logs(partitions: Vec<Arc<Partition>>) -> Result<(), CloseError> {
-    let threads = partitions.len().min(CLOSING_THREADS_MAX);
+fn close_logs(partitions: Vec<Arc<Partition>>, at_a_time: usize) -> Result<(), CloseError> {
+    let threads = partitions.len().min(at_a_time);
     let left = Arc::new(Mutex::new(partitions));
     let closing: Vec<_> = (1..threads)
         .filter_map(|_| {

@@ -10,7 +10,7 @@ use super::fetch::{
     FetchError, check_leader_epoch, end_of_epoch, end_of_epoch_unwritten, read_failed,
 };
 use super::partition::Partition;
-use super::registry::{Lookup, Readable, open_together};
+use super::registry::{Lookup, Readable};
 use super::step::{Step, off_thread};
 use super::sync_wait::SyncWait;
 use crate::log::{Isolation, TimeQuery};
@@ -78,13 +78,17 @@ impl Broker {
         {
             return Step::Now(answer_all(&questions, isolation));
         }
+        let partitions = Arc::clone(&self.partitions);
         Step::later(async move {
             match wait {
                 Some(wait) => {
                     wait.settled().await;
                     answer_all(&questions, isolation)
                 }
-                None => answer_on_blocking_pool(questions, isolation).await,
+                None => {
+                    partitions.open_together(questions.iter().map(|asked| &asked.partition)).await;
+                    answer_on_blocking_pool(questions, isolation).await
+                }
             }
         })
     }
@@ -119,12 +123,6 @@ async fn answer_on_blocking_pool(
     mut questions: Vec<OffsetQuestion>,
     isolation: Isolation,
 ) -> ListedOffsets {
-    let is_on_disk = |lookup: &&Lookup| match lookup {
-        Lookup::Closed(closed) => matches!(closed.readable(), Readable::OnDisk),
-        Lookup::Open(_) | Lookup::Unknown => false,
-    };
-    let lookups = questions.iter().map(|question| &question.partition);
-    open_together(lookups.filter(is_on_disk).cloned().collect(), |_| ()).await;
     let opened = off_thread(move || {
         for question in &mut questions {
             let Lookup::Closed(closed) = &question.partition else { continue };

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::Broker;
 use super::partition::{Partition, PartitionAppendError, SyncNeed};
-use super::registry::{Lookup, OpenPartitionError, open_together};
+use super::registry::{Lookup, OpenPartitionError};
 use super::step::{Step, off_thread};
 use super::sync_wait::SyncWait;
 use super::tally::{self, Waiting};
@@ -189,17 +189,17 @@ impl Broker {
     ) -> Step<Produced> {
         let rest = request.batches[appends.len()..].iter().map(|batch| &batch.partition);
         let unprepared: Vec<_> = rest.filter(|lookup| is_unprepared(lookup)).cloned().collect();
+        let together = (unprepared.len() > 1).then(|| Arc::clone(&self.partitions));
         let append_rest = move || {
             let now = self.env.clock.wall();
             let rest = &request.batches[appends.len()..];
             appends.extend(rest.iter().map(|batch| append_blocking(batch, &request, now)));
             self.reply(&request, appends)
         };
-        if unprepared.len() < 2 {
-            return Step::serial(off_thread(append_rest));
-        }
         Step::serial(async move {
-            open_together(unprepared, Partition::prepare).await;
+            if let Some(partitions) = together {
+                partitions.prepare_together(unprepared).await;
+            }
             off_thread(append_rest).await
         })
     }

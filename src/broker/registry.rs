@@ -8,6 +8,7 @@ mod closed_retention;
 mod open;
 mod placement;
 mod remove;
+mod together;
 mod unwritten;
 
 use std::collections::{BTreeSet, HashMap};
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-pub use self::open::{OpenPartitionError, open_together};
+pub use self::open::OpenPartitionError;
 pub use self::placement::{FailedDirectory, Placement};
 pub use self::unwritten::Readable;
 use super::agenda::Agenda;

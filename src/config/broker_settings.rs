@@ -192,6 +192,12 @@ impl BrokerSettings {
         Layers { broker, cluster, statics: &self.statics }
     }
 
+    /// Most threads of the blocking pool that work for requests.
+    pub fn serving_threads(&self) -> usize {
+        let by_budget = self.memory_bytes / BUDGET_BYTES_PER_THREAD;
+        by_budget.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX)
+    }
+
     /// These settings with the ports that the system chose where they leave it open; `bound` is in the order of the
     /// listeners.
     pub fn with_bound_ports(&self, bound: &[SocketAddr]) -> Self {
@@ -295,6 +301,14 @@ fn replication_factor(layers: Layers<'_>) -> Result<i16, Conflict> {
     const KEY: &str = "default.replication.factor";
     i16::try_from(layers.number(KEY)).map_err(|_| conflict(KEY, "it does not fit into 16 bits"))
 }
+
+/// The blocking pool has a thread for so many bytes of the budget: about twice what one holds beside it at most, in its stack and
+/// for decompressing.
+const BUDGET_BYTES_PER_THREAD: usize = 4 << 20;
+/// Whatever the budget: enough to keep a disk busy, and to leave some while administrators have their turns.
+const BLOCKING_THREADS_MIN: usize = 8;
+/// Whatever the budget: the runtime's own limit.
+const BLOCKING_THREADS_MAX: usize = 512;
 
 const CREATION_RATE: &str = "max.connection.creation.rate";
 

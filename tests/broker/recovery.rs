@@ -1,10 +1,15 @@
 //! Recovery after a kill goes on in the background: it says how far it is, and what is done is served meanwhile.
 
 use std::sync::mpsc;
+use std::time::Duration;
 
+use highwater::broker::Acks;
 use highwater::config::BrokerSettings;
+use highwater::log::Isolation;
+use tokio::time::timeout;
 
-use crate::support::broker::{Life, Node};
+use crate::support::batches::one;
+use crate::support::broker::{Life, Node, now};
 
 /// The numbers of logs, segments and bytes that are still to be recovered.
 fn left(life: &Life) -> [i64; 3] {
@@ -17,15 +22,15 @@ fn left(life: &Life) -> [i64; 3] {
     gauges.map(|gauge| gauge.get())
 }
 
+fn with_one_recovery_thread() -> Node {
+    let settings =
+        BrokerSettings { num_recovery_threads_per_data_dir: 1, ..BrokerSettings::default() };
+    Node { settings, ..Node::new() }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn recovered_partitions_are_served_while_others_are_recovered() {
-    let node = Node {
-        settings: BrokerSettings {
-            num_recovery_threads_per_data_dir: 1,
-            ..BrokerSettings::default()
-        },
-        ..Node::new()
-    };
+    let node = with_one_recovery_thread();
     let life = node.start();
     life.create("slow", 1, &[]);
     life.create("quick", 1, &[]);
@@ -53,6 +58,39 @@ async fn recovered_partitions_are_served_while_others_are_recovered() {
     }
     life.stop().await;
     node.check();
+}
+
+/// One after the other, the recoveries of a consumer's thousands of partitions would each wait for the disk alone.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_logs_of_one_fetch_are_recovered_side_by_side() {
+    const PARTITIONS: i32 = 4;
+    let node = with_one_recovery_thread();
+    let life = node.start();
+    life.create("t", PARTITIONS as usize, &[]);
+    for partition in 0..PARTITIONS {
+        life.send("t", partition, Acks::All, &one(10, now())).await.unwrap();
+    }
+    life.crash().await;
+
+    let (tell, mut in_a_sync) = tokio::sync::mpsc::unbounded_channel();
+    let hold = |partition| {
+        let (tell, (release, held)) = (tell.clone(), mpsc::channel::<()>());
+        node.faults.before_directory_sync(&format!("t-{partition}"), move || {
+            let _ = (tell.send(()), held.recv());
+        });
+        release
+    };
+    let releases: Vec<_> = (0..PARTITIONS).map(hold).collect();
+    let life = node.start();
+    let partitions = (0..PARTITIONS).map(|partition| life.fetch_of("t", partition, 0)).collect();
+    let fetch = life.fetch_many(Isolation::ReadUncommitted, partitions, None);
+    let fetched = tokio::spawn(fetch.finish());
+    for _ in 0..PARTITIONS {
+        timeout(Duration::from_secs(60), in_a_sync.recv()).await.expect("none waits for another");
+    }
+    drop(releases);
+    assert!(fetched.await.unwrap().into_iter().all(|answer| answer.unwrap().records.len > 0));
+    life.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -309,13 +309,22 @@ impl Life {
         asked: FetchPartition,
         bytes_min: Option<usize>,
     ) -> Step<Answers> {
+        self.fetch_many(isolation, vec![asked], bytes_min)
+    }
+
+    pub fn fetch_many(
+        &self,
+        isolation: Isolation,
+        partitions: Vec<FetchPartition>,
+        bytes_min: Option<usize>,
+    ) -> Step<Answers> {
         self.broker.fetch(Fetch {
             wait: if bytes_min.is_some() { LONG } else { Duration::ZERO },
             bytes_min: bytes_min.unwrap_or(0),
             bytes_max: 50 << 20,
             reader: Reader::Consumer,
             isolation,
-            partitions: vec![asked],
+            partitions,
         })
     }
 

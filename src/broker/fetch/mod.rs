@@ -103,6 +103,8 @@ impl Broker {
         loop {
             if !attempt.is_whole() {
                 self.metrics.reads.of(ReadFrom::Files).increment();
+                let lookups = request.partitions.iter().map(|asked| &asked.partition);
+                self.partitions.open_together(lookups).await;
                 (request, attempt) = read_on_blocking_pool(request).await;
             }
             if attempt.satisfies(&request) || deadline.is_elapsed() {
