@@ -7,7 +7,7 @@
 //!
 //! A request is due every millisecond, whether or not the last ones were answered, and its time counts from then.
 //! One stall of the disk of a tenth of a second decides the p99 of the round that it meets, on either side: so the last lines give the
-//! median of the rounds, and the percentiles of all their requests together.
+//! median of the rounds, the same for two times alone, which is what the machine does by itself, and the percentiles of all requests.
 #![allow(
     missing_docs,
     clippy::disallowed_methods,
@@ -53,6 +53,13 @@ const BATCH_RECORDS: usize = 1_000;
 /// Produce requests each second, and the records in each.
 const RATE: u32 = 1_000;
 const BURST: usize = 20;
+const NOT_CLEANED_YET: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("segment.bytes", "134217728"),
+    ("min.cleanable.dirty.ratio", "1.0"),
+    // What one round leaves is not removed in the midst of a later one, where it would meet either side by chance.
+    ("file.delete.delay.ms", "86400000"),
+];
 
 #[derive(Parser)]
 struct Options {
@@ -79,53 +86,44 @@ fn main() -> io::Result<()> {
     let broker = Broker::start(&options, directory.path())?;
     let mut connection = broker.connect()?;
     create(&mut connection, "probe", &[])?;
-    let mut ratios = Vec::new();
+    let (mut ratios, mut by_chance) = (Vec::new(), Vec::new());
     let (mut all_alone, mut all_beside) = (Load::default(), Load::default());
     for round in 0..options.rounds {
         let topic = format!("compacted-{round}");
-        let lazy = [
-            ("cleanup.policy", "compact"),
-            ("segment.bytes", "134217728"),
-            ("min.cleanable.dirty.ratio", "1.0"),
-            // What one round leaves is not removed in the midst of a later one, where it would meet either side by chance.
-            ("file.delete.delay.ms", "86400000"),
-        ];
-        create(&mut connection, &topic, &lazy)?;
+        create(&mut connection, &topic, &NOT_CLEANED_YET)?;
         fill(&mut connection, &topic, options.mib << 20)?;
         thread::sleep(Duration::from_secs(options.rest_seconds));
-        let (alone, beside) = {
-            let alone = Load::during(&broker, || {
-                thread::sleep(Duration::from_secs(10));
-                Ok(())
-            })?;
-            let cpu = broker.cpu()?;
-            let began = Instant::now();
-            let beside = Load::during(&broker, || {
-                set(&mut connection, &topic, "min.cleanable.dirty.ratio", "0.0")?;
-                wait_until_cleaned(directory.path(), &topic)
-            })?;
-            let (took, cpu) = (began.elapsed(), broker.cpu()? - cpu);
-            println!(
-                "round {round}: {} MiB cleaned in {:.2} s, broker CPU {cpu:.2} s",
-                options.mib,
-                took.as_secs_f64()
-            );
-            (alone, beside)
-        };
+        let (before, alone) = (Load::alone(&broker)?, Load::alone(&broker)?);
+        let (cpu, began) = (broker.cpu()?, Instant::now());
+        let beside = Load::during(&broker, || {
+            set(&mut connection, &topic, "min.cleanable.dirty.ratio", "0.0")?;
+            wait_until_cleaned(directory.path(), &topic)
+        })?;
+        let (took, cpu) = (began.elapsed().as_secs_f64(), broker.cpu()? - cpu);
         let ratio = beside.millis(99) / alone.millis(99);
+        println!(
+            "round {round}: {} MiB cleaned in {took:.2} s, broker CPU {cpu:.2} s",
+            options.mib
+        );
         println!(
             "round {round}: alone {alone}; while it cleans {beside}; p99 {ratio:.2} times as high"
         );
         ratios.push(ratio);
+        by_chance.push(alone.millis(99) / before.millis(99));
         all_alone.add(alone);
         all_beside.add(beside);
     }
-    ratios.sort_by(f64::total_cmp);
-    if let Some(median) = ratios.get(ratios.len() / 2) {
-        println!("p99 {median:.2} times as high in the median of {ratios:.2?}");
+    if options.rounds > 0 {
+        println!("p99 while it cleans, by p99 alone: {}", median(ratios));
+        println!("p99 alone, by p99 alone just before: {}", median(by_chance));
         println!("all rounds: alone {all_alone}; while it cleans {all_beside}");
     }
     Ok(())
+}
+
+fn median(mut ratios: Vec<f64>) -> String {
+    ratios.sort_by(f64::total_cmp);
+    format!("{:.2} in the median of {ratios:.2?}", ratios[ratios.len() / 2])
 }
 
 /// A broker that was started for this.
@@ -277,6 +275,14 @@ fn fill(connection: &mut Connection, topic: &str, bytes: u64) -> io::Result<()> 
 struct Load(Vec<Duration>);
 
 impl Load {
+    /// For about as long as a cleaning takes.
+    fn alone(broker: &Broker) -> io::Result<Self> {
+        Self::during(broker, || {
+            thread::sleep(Duration::from_secs(10));
+            Ok(())
+        })
+    }
+
     /// Loads the broker while `work` is done.
     fn during(broker: &Broker, work: impl FnOnce() -> io::Result<()>) -> io::Result<Self> {
         let mut stream = TcpStream::connect(&broker.address)?;
