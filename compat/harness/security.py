@@ -54,7 +54,7 @@ class Security:
 
     def describe(self):
         """All that the tools say, line by line. The users that only differ in order are the same."""
-        described = DESCRIBED + (["groups"] if self.has_group_configs else [])
+        described = DESCRIBED + (["groups --entity-name turns-group"] if self.has_group_configs else [])
         asked = [(CONFIG, f"--describe --entity-type {words}") for words in described] + [(ACL, "--list"), (FEATURE, "describe")]
         return {f"{tool.rsplit('.')[-1]} {words}": told(text) for (tool, words), text in zip(asked, self.at_once(asked))}
 
