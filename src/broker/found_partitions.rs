@@ -1,6 +1,7 @@
 //! What lies in the log directories when the broker starts, and which of it belongs there.
 //!
-//! - A partition that the metadata does not know is set aside (`-stray`), as Kafka does.
+//! - A partition that the metadata does not know is set aside (`-stray`), as Kafka does; but if its topic is known to be deleted,
+//!   the deletion that a crash has cut short is finished.
 //! - Of two directories of one partition the one counts that the metadata names; the other is set aside.
 //! - Where the metadata names another directory than the one that holds the partition, it is told (Kafka's
 //!   `ReplicaManager.maybeUpdateTopicAssignment`).
@@ -16,8 +17,10 @@ use super::moves::Move;
 use super::open::OpenBroker;
 use super::registry::{FailedDirectory, Placement};
 use crate::env::Env;
+use crate::log::format::partition_metadata;
+use crate::log::moving::PARTITION_METADATA;
 use crate::metadata::{DirectoryAssignment, Image};
-use crate::storage::{LogDirectory, OpenDirectoryError, stray_name};
+use crate::storage::{LastStop, LogDirectory, OpenDirectoryError, deleted_name, stray_name};
 use crate::types::{BrokerId, TopicPartition};
 
 /// What there is.
@@ -55,7 +58,7 @@ pub(super) fn start_directories(
     let mut found = Found::new();
     let mut copies = Vec::new();
     for directory in args.directories.drain(..) {
-        let held = known_partitions(&args.env, &directory, image);
+        let held = known_partitions(&args.env, &directory, image, agenda);
         let futures = directory.futures().to_vec();
         for name in directory.being_deleted() {
             agenda.plan(0, Job::RemoveDirectory(directory.path().join(name)));
@@ -141,13 +144,20 @@ fn tell_metadata(args: &OpenBroker, image: &Image, found: &Found) {
 }
 
 /// The partitions of a directory that the image knows; the others are set aside.
-fn known_partitions(env: &Env, directory: &LogDirectory, image: &Image) -> Vec<TopicPartition> {
+fn known_partitions(
+    env: &Env,
+    directory: &LogDirectory,
+    image: &Image,
+    agenda: &Agenda,
+) -> Vec<TopicPartition> {
     let mut known = Vec::with_capacity(directory.partitions().len());
     let mut strays = false;
     for name in directory.partitions() {
         let topic = image.topic(name.topic.as_str());
         if topic.is_some_and(|topic| topic.partition(name.partition).is_some()) {
             known.push(name.clone());
+        } else if directory.last_stop() == LastStop::Unclean {
+            strays |= put_away_after_crash(env, directory.path(), name, image, agenda);
         } else {
             strays |= set_stray(env, directory.path(), name);
         }
@@ -156,6 +166,29 @@ fn known_partitions(env: &Env, directory: &LogDirectory, image: &Image) -> Vec<T
         tracing::warn!(directory = %directory.path().display(), %error, "renamed strays are not synced");
     }
     known
+}
+
+/// Takes a directory that is of no partition of the image out of the way; true if it was renamed. It is removed only if it names a
+/// topic whose removal the metadata log has recorded: one that the log has merely lost may be all that is left of it. Not for
+/// use after a clean stop: then somebody has put it there, to save it.
+pub(super) fn put_away_after_crash(
+    env: &Env,
+    directory: &Path,
+    name: &TopicPartition,
+    image: &Image,
+    agenda: &Agenda,
+) -> bool {
+    let from = directory.join(name.to_string());
+    let named = env.files.read(&from.join(PARTITION_METADATA)).ok().flatten();
+    let topic = named.and_then(|bytes| partition_metadata::decode(&bytes).ok());
+    let is_deleted = |id| image.topic_by_id(id).is_none() && image.removed_topics.contains(&id);
+    let to = directory.join(deleted_name(name, env.random.uuid()));
+    if !topic.is_some_and(is_deleted) || env.files.rename(&from, &to).is_err() {
+        return set_stray(env, directory, name);
+    }
+    tracing::info!(partition = %name, "the deletion of its topic is finished");
+    agenda.plan(0, Job::RemoveDirectory(to));
+    true
 }
 
 /// Renames the directory of a partition that the metadata does not know, as Kafka does; true if it was renamed.

@@ -17,6 +17,9 @@ use crate::types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
 };
 
+/// Removed topics that an image remembers; what a crash has left of older ones is set aside as a stray.
+const REMOVED_TOPICS_MAX: usize = 4_096;
+
 /// A record that makes no sense in the state it meets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
@@ -195,6 +198,11 @@ impl ImageBuilder {
         let name = self.draft(id)?.name.clone();
         self.draft_names.remove(&name);
         self.drafts.insert(id, None);
+        let removed = Arc::make_mut(&mut self.image.removed_topics);
+        if removed.len() == REMOVED_TOPICS_MAX {
+            removed.pop_front();
+        }
+        removed.push_back(id);
         let resource = ConfigResource::Topic(name);
         if self.image.configs.contains_key(&resource) {
             Arc::make_mut(&mut self.image.configs).remove(&resource);

@@ -3,7 +3,7 @@
 //! An [`Image`] is a handful of shared maps. Making the next one copies only the maps that change, and of a map only its
 //! pointers: with 10,000 topics that is well under a millisecond.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::journal::Voter;
@@ -110,6 +110,8 @@ pub struct Image {
     pub topics: Arc<HashMap<TopicName, Arc<Topic>>>,
     /// Topics by id.
     pub topics_by_id: Arc<HashMap<Uuid, Arc<Topic>>>,
+    /// The last topics that were removed, oldest first. A snapshot does not keep them.
+    pub removed_topics: Arc<VecDeque<TopicId>>,
     /// Partitions of all topics.
     pub partition_count: usize,
     /// Configs set on resources (overrides only).

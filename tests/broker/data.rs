@@ -625,11 +625,10 @@ async fn the_directory_of_an_older_topic_of_the_name_is_not_served() {
     let node = Node::new();
     node.directories.are_spoilt();
     let life = started(&node, 1, &[]).await;
-    // The deletion is written, but the process dies before the directory is renamed.
-    let topic = highwater::metadata::TopicRef::Name(highwater::types::TopicName::new("t").unwrap());
-    life.broker.metadata.delete_topics(vec![topic]).remove(0).unwrap();
-    life.create("t", 1, &[]);
-    life.crash().await;
+    life.stop().await;
+    // Of a topic that the metadata log has never heard of, or has lost.
+    let named = "version: 0\ntopic_id: Z29sZGVuLWNsdXN0ZXItMQ";
+    std::fs::write(node.path().join("t-0/partition.metadata"), named).unwrap();
     let life = node.start();
     assert_eq!(life.values("t", 0, 0).await, []);
     let strays = node.names("t-0.").into_iter().filter(|name| name.ends_with("-stray"));

@@ -2,7 +2,8 @@
 //! disk.
 
 use highwater::broker::{Acks, FetchError, OffsetQuery};
-use highwater::types::Timestamp;
+use highwater::metadata::TopicRef;
+use highwater::types::{Timestamp, TopicName};
 
 use crate::support::batches::batch;
 use crate::support::broker::{Life, Node, now, only};
@@ -62,4 +63,53 @@ async fn while_a_time_is_looked_up_in_it() {
     let listed = life.list("t", OffsetQuery::At(Timestamp::new(1))).finish().await;
     assert_eq!(only(listed).unwrap_err(), FetchError::UnknownPartition);
     goes_on(life).await;
+}
+
+/// The deletion is in the metadata log, and the process dies before the directory is renamed. Kafka keeps it for ever, as a stray.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_that_a_crash_has_cut_short_is_finished_by_the_next_start() {
+    for is_made_again in [false, true] {
+        let node = Node::new();
+        let life = node.start();
+        life.create("t", 1, &[]);
+        send(&life, "t").await;
+        let topic = TopicRef::Name(TopicName::new("t").unwrap());
+        life.broker.metadata.delete_topics(vec![topic]).remove(0).unwrap();
+        if is_made_again {
+            life.create("t", 1, &[]);
+        }
+        life.crash().await;
+        assert_eq!(node.names("t-0"), ["t-0"]);
+        let life = node.start();
+        if is_made_again {
+            assert_eq!(life.send_value("t", "new").await.get(), 0);
+        }
+        life.broker.run_due_jobs();
+        assert_eq!(node.names("t-0"), ["t-0"][..usize::from(is_made_again)]);
+        goes_on(life).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_somebody_has_put_back_after_a_stop_is_not_removed() {
+    for is_made_again in [false, true] {
+        let node = Node::new();
+        node.directories.are_spoilt();
+        let life = node.start();
+        life.create("t", 1, &[]);
+        send(&life, "t").await;
+        life.delete("t");
+        if is_made_again {
+            life.create("t", 1, &[]);
+        }
+        life.stop().await;
+        std::fs::rename(node.path().join(only(node.names("t-0"))), node.path().join("t-0"))
+            .unwrap();
+        let life = node.start();
+        if is_made_again {
+            send(&life, "t").await;
+        }
+        assert!(only(node.names("t-0.")).ends_with("-stray"));
+        goes_on(life).await;
+    }
 }

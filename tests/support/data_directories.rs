@@ -85,7 +85,7 @@ impl DataDirectories {
         let clean = paths.iter().all(|path| is_there(files, &path.join(".kafka_cleanshutdown")));
         let closed = if clean { Closed::Yes } else { Closed::Killed };
         let is_simulated = !paths.iter().all(|path| path.join("meta.properties").exists());
-        // One of a topic whose deletion the disk has lost, and the metadata not, is set aside.
+        // One of a topic whose deletion the disk has lost is set aside if its name or the record of the deletion is gone too.
         let may_have_strays = is_simulated;
         paths.iter().for_each(|path| check_directory(files, path, closed, may_have_strays));
         if is_simulated {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::ClosedPartition;
 use crate::broker::data_directory::DataDirectory;
-use crate::broker::found_partitions::set_stray;
+use crate::broker::found_partitions::{put_away_after_crash, set_stray};
 use crate::broker::partition::Partition;
 use crate::broker::recovery_progress::LogRecovery;
 use crate::log::{Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
@@ -97,7 +97,11 @@ impl ClosedPartition {
         if let Err(OpenPartitionError::Log(OpenError::OtherTopic { .. })) = result {
             // Left by a topic of this name whose deletion was cut short.
             self.registry.placement.forget(&name);
-            set_stray(place.env(), place.path(), &name);
+            let (env, path, image) = (place.env(), place.path(), self.registry.metadata.image());
+            match place.needs_recovery() {
+                true => put_away_after_crash(env, path, &name, &image, &self.registry.agenda),
+                false => set_stray(env, path, &name),
+            };
             return self.open_new();
         }
         Ok((place, result))
