@@ -17,6 +17,7 @@ mod tasks;
 
 use std::sync::Arc;
 
+pub(crate) use budget::Pool;
 pub use budget::{ByteBudget, BytePermit, GrowingPermit, NotCovered};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use disk::Disk;

@@ -2,6 +2,7 @@
 
 use super::{groups, process, topics, transactions};
 use crate::broker::{Broker, GroupLags, OpenTransactions};
+use crate::env::{ByteBudget, Pool};
 use crate::observe::header;
 
 /// What has to be asked of coordinators; missing if they could not tell in time.
@@ -17,6 +18,7 @@ pub(super) fn text(broker: &Broker, coordinated: &Coordinated) -> String {
     build(&mut out);
     broker.metrics.expose(&mut out);
     memory(&mut out, broker);
+    memory_pools(&mut out, &broker.budget);
     let open = broker.partitions.open_partitions().len();
     single(&mut out, "highwater_partitions_open", "Partitions whose log is open.", open);
     topics::expose(&mut out, broker);
@@ -51,6 +53,20 @@ fn memory(out: &mut String, broker: &Broker) {
         "The setting highwater.memory.bytes.",
         broker.budget.limit_bytes(),
     );
+}
+
+/// Usage, limit and queue length of each pool of the budget.
+fn memory_pools(out: &mut String, budget: &ByteBudget) {
+    let mut per_pool = |name: &str, help: &str, value: fn(&ByteBudget) -> usize| {
+        header(out, name, "gauge", help);
+        for pool in Pool::ALL {
+            let (label, value) = (pool.name(), value(&budget.pool(pool)));
+            out.push_str(&format!("{name}{{pool=\"{label}\"}} {value}\n"));
+        }
+    };
+    per_pool("highwater_memory_pool_used_bytes", "Bytes in use, by pool.", ByteBudget::used_bytes);
+    per_pool("highwater_memory_pool_limit_bytes", "Limit of each pool.", ByteBudget::limit_bytes);
+    per_pool("highwater_memory_pool_waiters", "Requests waiting for memory.", ByteBudget::waiters);
 }
 
 /// A gauge without labels.
