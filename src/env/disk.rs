@@ -246,6 +246,10 @@ impl File for DiskFile {
         let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::Random);
     }
 
+    fn drop_cache(&self) -> io::Result<()> {
+        Ok(rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?)
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }

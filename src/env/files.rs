@@ -161,6 +161,12 @@ pub trait File: Send + Sync + Debug {
     }
     /// Reads through this handle ask the disk for no more than they want (`POSIX_FADV_RANDOM`). Best effort.
     fn stop_reading_ahead(&self) {}
+    /// Drops the file's clean pages from the page cache (`POSIX_FADV_DONTNEED`), so that later reads
+    /// come from the disk. After a failed sync Linux keeps pages that were never written and marks
+    /// them clean. Dirty pages stay: sync first.
+    fn drop_cache(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Cuts or extends the file.
