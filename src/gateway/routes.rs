@@ -46,9 +46,14 @@ async fn healthy(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
     verdict(broker.health.why_unhealthy())
 }
 
-/// It serves and is not about to stop.
+/// It serves every partition and is not about to stop. What was rebuilt or followed is listed.
 async fn ready(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    verdict(broker.health.why_not_ready())
+    let (status, mut body) = verdict(broker.health.why_not_ready());
+    if let Some(notes) = broker.health.notes_summary() {
+        body.push_str(&notes);
+        body.push('\n');
+    }
+    (status, body)
 }
 
 fn verdict(objection: Option<String>) -> (StatusCode, String) {

@@ -1,8 +1,15 @@
 //! Whether the broker lives and serves.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
+
+/// Notes kept at most; further ones are only in the log.
+const NOTES_MAX: usize = 1_000;
+
+/// Lines of each kind in a probe's response; the rest is counted.
+const PROBE_LINES_MAX: usize = 20;
 
 /// What the broker is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,11 +39,19 @@ pub struct Health(Mutex<State>);
 struct State {
     phase: Phase,
     offline: Vec<OfflineDirectory>,
+    /// Why each offline partition is offline. At most one entry for each partition.
+    problems: BTreeMap<String, String>,
+    notes: BTreeMap<String, String>,
 }
 
 impl Default for Health {
     fn default() -> Self {
-        Self(Mutex::new(State { phase: Phase::Starting, offline: Vec::new() }))
+        Self(Mutex::new(State {
+            phase: Phase::Starting,
+            offline: Vec::new(),
+            problems: BTreeMap::new(),
+            notes: BTreeMap::new(),
+        }))
     }
 }
 
@@ -79,7 +94,86 @@ impl Health {
         match self.phase() {
             Phase::Starting => Some("starting".to_owned()),
             Phase::Stopping => Some("stopping".to_owned()),
-            Phase::Ready => self.why_unhealthy(),
+            Phase::Ready => self.why_unhealthy().or_else(|| {
+                let problems = &self.0.lock().problems;
+                (!problems.is_empty()).then(|| summarize(problems, " is offline: "))
+            }),
         }
+    }
+
+    /// Records that `subject`, such as the partition `orders-0`, is not served. The broker is not
+    /// ready meanwhile, but stays healthy: a restart would not help.
+    pub(crate) fn set_offline(&self, subject: impl ToString, reason: impl ToString) {
+        self.0.lock().problems.insert(subject.to_string(), reason.to_string());
+    }
+
+    /// Records that `subject` is served again, or was deleted.
+    pub(crate) fn clear_offline(&self, subject: impl ToString) {
+        self.0.lock().problems.remove(&subject.to_string());
+    }
+
+    /// Records something about `subject` that needs no action, such as a rebuilt index.
+    pub(crate) fn note(&self, subject: impl ToString, text: impl ToString) {
+        let notes = &mut self.0.lock().notes;
+        if notes.len() < NOTES_MAX {
+            notes.insert(subject.to_string(), text.to_string());
+        }
+    }
+
+    /// Everything that is offline, with the reason.
+    pub(crate) fn problems(&self) -> Vec<(String, String)> {
+        self.0.lock().problems.clone().into_iter().collect()
+    }
+
+    /// The latest note on each subject.
+    pub(crate) fn notes(&self) -> Vec<(String, String)> {
+        self.0.lock().notes.clone().into_iter().collect()
+    }
+
+    /// The notes as lines for a probe's response; `None` if there are none.
+    pub(crate) fn notes_summary(&self) -> Option<String> {
+        let notes = &self.0.lock().notes;
+        (!notes.is_empty()).then(|| summarize(notes, ": "))
+    }
+}
+
+/// One line for each entry, up to [`PROBE_LINES_MAX`].
+fn summarize(entries: &BTreeMap<String, String>, separator: &str) -> String {
+    let line =
+        |(subject, text)| format!("{subject}{separator}{text}").replace(char::is_control, " ");
+    let mut lines: Vec<String> = entries.iter().take(PROBE_LINES_MAX).map(line).collect();
+    if entries.len() > PROBE_LINES_MAX {
+        lines.push(format!("and {} more", entries.len() - PROBE_LINES_MAX));
+    }
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offline_partition_fails_readiness_but_not_liveness() {
+        let health = Health::default();
+        health.enter(Phase::Ready);
+        health.note("a-0", "rebuilt the time index");
+        assert_eq!(health.why_not_ready(), None);
+        health.set_offline("b-0", "its directory\nis missing");
+        assert_eq!(
+            health.why_not_ready().as_deref(),
+            Some("b-0 is offline: its directory is missing")
+        );
+        assert_eq!(health.why_unhealthy(), None);
+        health.clear_offline("b-0");
+        assert_eq!(health.why_not_ready(), None);
+    }
+
+    #[test]
+    fn a_probe_response_is_bounded() {
+        let health = Health::default();
+        (0..5_000).for_each(|index| health.note(format!("t-{index}"), "rebuilt"));
+        let summary = health.notes_summary().expect("notes");
+        assert_eq!(summary.lines().count(), PROBE_LINES_MAX + 1);
+        assert_eq!(health.notes().len(), NOTES_MAX);
     }
 }
