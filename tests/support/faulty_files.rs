@@ -43,6 +43,11 @@ pub struct Faults {
     pub full_when_cleaning: AtomicBool,
     /// Syncs of `.log` files fail.
     pub sync_fails: AtomicBool,
+    /// Whatever needs a descriptor fails with EMFILE: opening or locking a file, and listing, syncing or recursively
+    /// removing a directory.
+    pub no_descriptors: AtomicBool,
+    /// Only directory syncs fail with EMFILE.
+    pub no_descriptor_for_directory_sync: AtomicBool,
     /// Syncs of `.log` files done.
     pub syncs: AtomicUsize,
     /// Runs before the next read of a `.log` file, which then fails.
@@ -152,6 +157,10 @@ impl Faults {
         }
     }
 
+    fn take_descriptor(&self) -> io::Result<()> {
+        exhausted_if(&self.no_descriptors)
+    }
+
     fn read(&self) -> io::Result<()> {
         let meanwhile = self.before_failed_read.lock().unwrap().take();
         let Some(Meanwhile(meanwhile)) = meanwhile else { return Ok(()) };
@@ -185,6 +194,13 @@ impl Faults {
     }
 }
 
+fn exhausted_if(switch: &AtomicBool) -> io::Result<()> {
+    if switch.load(Ordering::SeqCst) {
+        return Err(io::Error::from_raw_os_error(libc::EMFILE));
+    }
+    Ok(())
+}
+
 /// A disk with [`Faults`].
 #[derive(Debug)]
 pub struct FaultyFiles(pub Arc<Faults>);
@@ -192,6 +208,7 @@ pub struct FaultyFiles(pub Arc<Faults>);
 impl FileSystem for FaultyFiles {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.0.reach(path)?;
+        self.0.take_descriptor()?;
         let file = self.0.below().open(path, mode)?;
         // Also while it is written by the cleaner.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -228,18 +245,22 @@ impl FileSystem for FaultyFiles {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.0.take_descriptor()?;
         self.0.change(path)?;
         self.0.below().remove_dir_all(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.0.directory_sync(path);
+        self.0.take_descriptor()?;
+        exhausted_if(&self.0.no_descriptor_for_directory_sync)?;
         self.0.change(path)?;
         self.0.below().sync_dir(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         self.0.reach(path)?;
+        self.0.take_descriptor()?;
         self.0.below().list(path)
     }
 
@@ -251,6 +272,7 @@ impl FileSystem for FaultyFiles {
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError> {
         let io = |source| LockError::Io { path: path.to_owned(), source };
         self.0.reach(path).map_err(io)?;
+        self.0.take_descriptor().map_err(io)?;
         let lock = self.0.below().lock(path)?;
         self.0.locked.send_modify(|locked| *locked += 1);
         Ok(Box::new(ObservedLock { lock: Some(lock), faults: Arc::clone(&self.0) }))
@@ -312,6 +334,10 @@ impl File for FaultyFile {
         self.faults.reach(&self.path)?;
         self.faults.sync()?;
         self.file.sync()
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        self.file.drop_cache()
     }
 
     fn set_modified(&self, to: Timestamp) -> io::Result<()> {

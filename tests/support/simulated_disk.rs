@@ -6,6 +6,10 @@
 //! prefix, each directory for itself. A file without a name is gone, however often it was synced. (A rename from one
 //! directory to another is safe at once, so that a crash cannot leave two halves of it.)
 //!
+//! A failed sync behaves as on Linux: the pages it could not write are marked clean. Their content stays readable from the
+//! page cache, also after [`SimulatedDisk::restarted`], and a later sync succeeds without writing it. Unless it is written
+//! again, it is gone after a power cut, [`SimulatedDisk::evict`] or [`File::drop_cache`]; a file that grew reads as zeros there.
+//!
 //! [`SimulatedDisk::limit`] makes it small, [`SimulatedDisk::fail_after`] and [`SimulatedDisk::break_at`] make it break,
 //! [`SimulatedDisk::cut_power_at`] remembers what it was like at one moment, while everything goes on.
 
@@ -35,8 +39,10 @@ struct State {
     /// Writes and syncs until the disk breaks.
     operations_left: Option<usize>,
     fault: Option<Fault>,
-    /// Changes, files opened, reads: how many there were.
-    counts: [usize; 3],
+    /// How often each kind of [`Touch`] occurred.
+    counts: [usize; 4],
+    /// The inode whose next sync fails.
+    failing_sync: Option<usize>,
     power_cut_at: Option<usize>,
     denied: Option<PathBuf>,
     /// As it was when the power was cut.
@@ -48,10 +54,12 @@ struct State {
 pub enum Touch {
     /// Whatever changes the disk or makes a change safe: writes, cuts, syncs, new names, renames, removals.
     Change,
-    /// A file is opened.
+    /// A descriptor is needed: to open or lock a file, and to list, sync or recursively remove a directory.
     Open,
     /// A file is read.
     Read,
+    /// A file is synced. It counts as a [`Touch::Change`] too.
+    Sync,
 }
 
 /// When the disk breaks, and how.
@@ -68,8 +76,11 @@ pub struct Fault {
 
 #[derive(Clone, Debug, Default)]
 struct Inode {
+    /// On the device.
     safe: Vec<u8>,
+    /// What reads return. Differs from `safe` plus `pending` where a failed sync left clean but unwritten pages.
     now: Vec<u8>,
+    /// Dirty: the next successful sync applies these to `safe`.
     pending: Vec<Change>,
     /// Only what [`File::set_modified`] says; files do not grow older by themselves here.
     modified: i64,
@@ -159,7 +170,8 @@ impl SimulatedDisk {
             limit_bytes: usize::MAX,
             operations_left: None,
             fault: None,
-            counts: [0; 3],
+            counts: [0; 4],
+            failing_sync: None,
             power_cut_at: None,
             denied: None,
             then: None,
@@ -193,7 +205,7 @@ impl SimulatedDisk {
     /// From now on it breaks like that; `None`: it works.
     pub fn break_at(&self, fault: Option<Fault>) {
         let mut state = self.state();
-        state.counts = [0; 3];
+        state.counts = [0; 4];
         state.fault = fault;
     }
 
@@ -206,13 +218,52 @@ impl SimulatedDisk {
     /// [`SimulatedDisk::when_power_went`] gives.
     pub fn cut_power_at(&self, changes: usize) {
         let mut state = self.state();
-        state.counts = [0; 3];
+        state.counts = [0; 4];
         state.power_cut_at = Some(changes);
     }
 
     /// One of the states that the power cut may have left, chosen by `seed`; `None` before it.
     pub fn when_power_went(&self, seed: u64) -> Option<Self> {
         Some(self.state().then.as_ref()?.crashed(seed))
+    }
+
+    /// What the next process finds if this one was killed at the moment of [`SimulatedDisk::cut_power_at`] and the machine
+    /// stayed up; `None` before that moment.
+    pub fn when_killed(&self) -> Option<Self> {
+        Some(self.state().then.as_ref()?.restarted())
+    }
+
+    /// What the next process finds if this one is killed now: the same device and page cache, without injected faults.
+    pub fn restarted(&self) -> Self {
+        self.state().restarted()
+    }
+
+    /// The next sync of this existing file fails with EIO.
+    pub fn fail_next_sync(&self, path: &Path) {
+        let mut state = self.state();
+        state.failing_sync = Some(state.inode_of(path));
+    }
+
+    /// The kernel evicts all clean pages.
+    pub fn evict(&self) {
+        self.state().inodes.iter_mut().for_each(Inode::drop_clean_pages);
+    }
+
+    /// The kernel writes back all dirty pages and directory changes, as `sync(2)` does.
+    pub fn write_back_all(&self) {
+        let mut state = self.state();
+        state.inodes.iter_mut().for_each(Inode::write_back);
+        state.directories.iter_mut().for_each(Directory::make_safe);
+    }
+
+    /// Flips one bit of an existing file, on the device and in the page cache. Dirty pages are written back first.
+    pub fn flip_bit(&self, path: &Path, position: usize, bit: u8) {
+        let mut state = self.state();
+        let inode = state.inode_of(path);
+        let inode = &mut state.inodes[inode];
+        inode.write_back();
+        inode.safe[position] ^= 1 << bit;
+        inode.now[position] ^= 1 << bit;
     }
 
     /// Another disk that holds the same.
@@ -308,6 +359,25 @@ impl State {
         // One whose name is lost is lost with all it holds: nobody finds it.
         let directories = self.directories.iter().map(|names| names.crashed(&random)).collect();
         SimulatedDisk::with(inodes, directories)
+    }
+
+    fn restarted(&self) -> SimulatedDisk {
+        SimulatedDisk::with(self.inodes.clone(), self.directories.clone())
+    }
+
+    fn inode_of(&self, path: &Path) -> usize {
+        match self.entry(path) {
+            Some(Entry::File(inode)) => inode,
+            _ => panic!("{} is not a file", path.display()),
+        }
+    }
+
+    fn free_bytes(&self) -> usize {
+        if self.limit_bytes == usize::MAX {
+            // Half of it, so that adding the length of a file cannot overflow.
+            return usize::MAX / 2;
+        }
+        self.limit_bytes.saturating_sub(self.used_bytes())
     }
 
     fn used_bytes(&self) -> usize {
@@ -443,11 +513,13 @@ impl FileSystem for SimulatedDisk {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.state().touch(Touch::Open)?;
         self.remove(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
+        state.touch(Touch::Open)?;
         state.operate()?;
         state.directory(path)?.make_safe();
         Ok(())
@@ -455,6 +527,7 @@ impl FileSystem for SimulatedDisk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
+        state.touch(Touch::Open)?;
         let entries = state.directory(path)?.now.iter().map(|(name, entry)| DirEntry {
             name: name.clone(),
             kind: match entry {
@@ -476,10 +549,12 @@ impl FileSystem for SimulatedDisk {
         Ok(Some(FileStat { len_bytes: inode.now.len() as u64, modified }))
     }
 
-    fn lock(&self, _path: &Path) -> Result<Box<dyn FileLock>, LockError> {
+    fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError> {
         #[derive(Debug)]
         struct Lock;
         impl FileLock for Lock {}
+        let opened = self.state().touch(Touch::Open);
+        opened.map_err(|source| LockError::Io { path: path.to_owned(), source })?;
         Ok(Box::new(Lock))
     }
 
@@ -492,6 +567,31 @@ impl Inode {
     fn change(&mut self, change: Change) {
         change.apply(&mut self.now);
         self.pending.push(change);
+    }
+
+    fn write_back(&mut self) {
+        self.pending.drain(..).for_each(|change| change.apply(&mut self.safe));
+    }
+
+    /// The first half of the dirty writes is unaffected; the others become clean without being written. The length is
+    /// metadata, which a later sync still makes durable.
+    fn fail_write_back(&mut self) {
+        let unaffected = self.pending.len() / 2;
+        let mut len = self.safe.len();
+        for (index, change) in self.pending.iter_mut().enumerate() {
+            len = match change {
+                Change::Write { at, bytes } => len.max(*at + bytes.len()),
+                Change::SetLen(len) => *len,
+            };
+            if index >= unaffected {
+                *change = Change::SetLen(len);
+            }
+        }
+    }
+
+    fn drop_clean_pages(&mut self) {
+        self.now.clone_from(&self.safe);
+        self.pending.iter().for_each(|change| change.apply(&mut self.now));
     }
 }
 
@@ -506,7 +606,7 @@ impl File for SimulatedFile {
         let mut state = self.disk.state();
         let at = position as usize;
         let broken = state.operate();
-        let free = state.limit_bytes.saturating_sub(state.used_bytes());
+        let free = state.free_bytes();
         let inode = &mut state.inodes[self.inode];
         let room = (inode.now.len() + free).saturating_sub(at);
         // What fits, or half of it, is written before the error shows.
@@ -544,10 +644,20 @@ impl File for SimulatedFile {
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.operate()?;
+        let mut synced = state.operate().and(state.touch(Touch::Sync));
+        if state.failing_sync.take_if(|inode| *inode == self.inode).is_some() {
+            synced = Err(io::Error::from_raw_os_error(libc::EIO));
+        }
         let inode = &mut state.inodes[self.inode];
-        inode.safe = inode.now.clone();
-        inode.pending.clear();
+        match synced {
+            Ok(()) => inode.write_back(),
+            Err(_) => inode.fail_write_back(),
+        }
+        synced
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        self.disk.state().inodes[self.inode].drop_clean_pages();
         Ok(())
     }
 
