@@ -1,6 +1,27 @@
 //! Columns of text, as wide as what is in them.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
+
+/// Text from a client, made safe for one line of a terminal: control characters, line separators
+/// and bidirectional overrides become escapes such as `\n` and `\u{1b}`.
+pub(super) fn printable(text: &str) -> Cow<'_, str> {
+    if !text.contains(needs_escape) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match needs_escape(character) {
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+fn needs_escape(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
 
 /// Rows under a heading.
 #[derive(Debug)]
@@ -14,9 +35,13 @@ impl<const N: usize> Table<N> {
         Self { rows: vec![heading.map(str::to_owned)] }
     }
 
-    /// Adds a row; an empty field is shown as `-`.
+    /// Adds a row; an empty field is shown as `-`, and control characters are escaped.
     pub(super) fn push(&mut self, row: [String; N]) {
-        self.rows.push(row.map(|field| if field.is_empty() { "-".to_owned() } else { field }));
+        let shown = |field: String| match field.is_empty() {
+            true => "-".to_owned(),
+            false => printable(&field).into_owned(),
+        };
+        self.rows.push(row.map(shown));
     }
 
     /// Writes heading and rows, fields two spaces apart, nothing behind the last.
@@ -28,7 +53,9 @@ impl<const N: usize> Table<N> {
         for row in &self.rows {
             let mut line = String::new();
             for (field, width) in row.iter().zip(widths) {
-                line.push_str(&format!("{field:width$}  "));
+                // Not `{field:width$}`, which panics above a width of 65,535.
+                line.push_str(field);
+                line.extend(std::iter::repeat_n(' ', width - len(field) + 2));
             }
             writeln!(out, "{}", line.trim_end())?;
         }
@@ -49,5 +76,24 @@ mod tests {
         table.write(&mut out).unwrap();
         let expected = "name         n\na-long-name  1\nä            -\n";
         assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_name_cannot_forge_a_row_or_control_the_terminal() {
+        let mut table = Table::new(["name"]);
+        table.push(["a\nb\t\x1b[2J\u{9b}\u{202e}ä".to_owned()]);
+        let mut out = Vec::new();
+        table.write(&mut out).unwrap();
+        let expected = "name\na\\nb\\t\\u{1b}[2J\\u{9b}\\u{202e}ä\n";
+        assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_field_may_be_of_any_width() {
+        let mut table = Table::new(["name", "n"]);
+        table.push(["x".repeat(70_000), "1".to_owned()]);
+        let mut out = Vec::new();
+        table.write(&mut out).unwrap();
+        assert_eq!(out.len(), 2 * 70_004);
     }
 }
