@@ -1,7 +1,7 @@
 """Differences that are meant: `reasons.tsv`, lines of API, versions, field, Kafka's value, Highwater's value, what is odd about the
 request, what then, and the reason. Where the brokers have different data from there on, `ends` ends the chapter.
 
-`*` stands for anything. Versions are `*`, one, or from-to. A reason that explains nothing any more is told, so that it is taken away.
+`*` stands for anything, `|` separates alternatives. Versions are `*`, one, or from-to. A reason that explains nothing any more is told, so that it is taken away.
 """
 
 import re
@@ -40,7 +40,7 @@ class Reason:
 
 
 def like(pattern, text):
-    return re.fullmatch(".*".join(map(re.escape, pattern.split("*"))), text, re.DOTALL) is not None
+    return any(re.fullmatch(".*".join(map(re.escape, one.split("*"))), text, re.DOTALL) for one in pattern.split("|"))
 
 
 class Reasons:

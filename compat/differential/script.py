@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from harness.script import progress
 
+from . import evidence
 from .learn import learn
 from .left_behind import left_behind
 from .requests import Maker
@@ -113,7 +114,7 @@ class Chapter:
             yield self.maker.plain(self.lab.by_name["Produce"], version)
 
     def step(self, request):
-        request.oddities += left_behind(self.world, request)
+        request.oddities += left_behind(self.world, request) + evidence.before(self, request)
         if self.lab.trace:
             self.lab.trace(f"{self.number}:{self.asked} {request.name} {request.value} {request.oddities}")
         exchange = self.lab.wire.ask(request)
@@ -139,6 +140,7 @@ class Chapter:
         if self.lab.trace:
             self.lab.trace("".join(f"    {side}: {exchange.answers[side]}\n" for side in SIDES))
         request = exchange.request
+        request.oddities += evidence.after(exchange)
         found = [("", one) for one in self.lab.comparison.differences(exchange)]
         learn(self.world, exchange)
         found += self.settler.after(request, self.world)

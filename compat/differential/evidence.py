@@ -1,0 +1,80 @@
+"""Facts about both brokers that a rule of reasons.tsv can require, as tags on the request.
+
+A rule that accepts a missing group or an extra topic would also hide a lost group or a deleted
+topic that came back. Such rules require a tag, which is given only after asking the brokers.
+"""
+
+import re
+from typing import Any
+
+from .compare import errors_in
+from .world import HIGHWATER, KAFKA
+
+ONLY_EMPTY_GROUPS = "only empty groups without offsets are missing"
+CLASSIC_GROUP = "the group is a classic group"
+ILLEGAL_TOPIC = "it subscribes to an illegal topic name"
+AUTO_CREATION = "it may create topics that neither broker has"
+TOPIC_DELETED = "a topic was deleted in this chapter"
+KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
+UNKNOWN_SERVER_ERROR = -1
+
+
+def before(chapter: Any, request: Any) -> list[str]:
+    """The tags that hold just before `request` is sent."""
+    name = request.api.name
+    if name in ("ListGroups", "DescribeGroups", "DeleteGroups", "OffsetDelete"):
+        return [ONLY_EMPTY_GROUPS] if only_empty_groups_are_missing(chapter) else []
+    if name == "ConsumerGroupHeartbeat":
+        return of_heartbeat(chapter, request.value)
+    if name == "ConsumerGroupDescribe":
+        return [TOPIC_DELETED] if chapter.world.deleted else []
+    if name == "Metadata":
+        return [AUTO_CREATION] if may_create_topics(chapter, request) else []
+    return []
+
+
+def after(exchange: Any) -> list[str]:
+    """The tags that follow from the responses."""
+    failed = UNKNOWN_SERVER_ERROR in errors_in(exchange.answers[KAFKA])
+    return [KAFKA_FAILED] if failed else []
+
+
+def of_heartbeat(chapter: Any, value: dict[str, Any]) -> list[str]:
+    group = list_groups(chapter)[KAFKA].get(value["GroupId"])
+    tags = [CLASSIC_GROUP] if group and group["GroupType"].lower() == "classic" else []
+    names = value["SubscribedTopicNames"] or ()
+    if not all(re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}", name or "") for name in names):
+        tags.append(ILLEGAL_TOPIC)
+    return tags
+
+
+def only_empty_groups_are_missing(chapter: Any) -> bool:
+    groups = list_groups(chapter)
+    missing = [group for name, group in groups[KAFKA].items() if name not in groups[HIGHWATER]]
+    own = [group for group in missing if not chapter.is_foreign(group, ())]
+    if any(group["GroupState"] != "Empty" for group in own):
+        return False
+    if not own:
+        return True
+    asked = [{"GroupId": group["GroupId"], "Topics": None} for group in own]
+    offsets = ask(chapter, "OffsetFetch", 8, Groups=asked, RequireStable=False)[KAFKA]
+    return not any(group["Topics"] for group in offsets["Groups"])
+
+
+def may_create_topics(chapter: Any, request: Any) -> bool:
+    allowed = request.mangle or request.value.get("AllowAutoTopicCreation", True)
+    if not allowed or not (request.mangle or request.value["Topics"]):
+        return False
+    answers = ask(chapter, "Metadata", 12, Topics=None, AllowAutoTopicCreation=False)
+    names = {side: {topic["Name"] for topic in one["Topics"]} for side, one in answers.items()}
+    return all(name.startswith("__") for name in names[HIGHWATER] - names[KAFKA])
+
+
+def list_groups(chapter: Any) -> dict[str, dict[str, Any]]:
+    answers = ask(chapter, "ListGroups", 5, StatesFilter=[], TypesFilter=[])
+    return {side: {one["GroupId"]: one for one in got["Groups"]} for side, got in answers.items()}
+
+
+def ask(chapter: Any, api: str, version: int, **fields: Any) -> dict[str, Any]:
+    exchange = chapter.lab.wire.ask(chapter.settler.request(api, version, **fields))
+    return dict(exchange.answers)
