@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -109,6 +109,15 @@ impl FileSystem for Disk {
         Err(LockError::Held { path: path.to_owned(), pid: Some(lock.l_pid).filter(|pid| *pid > 0) })
     }
 
+    fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        use io::ErrorKind::{InvalidInput, NotFound};
+        match fs::read_link(path) {
+            Ok(target) => Ok(Some(target)),
+            Err(e) if matches!(e.kind(), InvalidInput | NotFound) => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         let stat = rustix::fs::statvfs(path)?;
         Ok(DiskSpace {
@@ -119,7 +128,9 @@ impl FileSystem for Disk {
 }
 
 fn to_entry(entry: &fs::DirEntry) -> io::Result<DirEntry> {
-    let kind = if entry.file_type()?.is_dir() { EntryKind::Directory } else { EntryKind::File };
+    let file_type = entry.file_type()?;
+    let is_directory = file_type.is_dir() || (file_type.is_symlink() && entry.path().is_dir());
+    let kind = if is_directory { EntryKind::Directory } else { EntryKind::File };
     Ok(DirEntry { name: entry.file_name().to_string_lossy().into_owned(), kind })
 }
 
@@ -220,13 +231,9 @@ impl File for DiskFile {
     }
 
     fn read_resident_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>> {
+        let wanted = buffer.len();
         let mut parts = [io::IoSliceMut::new(buffer)];
-        match rustix::io::preadv2(&self.0, &mut parts, position, ReadWriteFlags::NOWAIT) {
-            Ok(read) => Ok(Some(read)),
-            // Not resident, or a file system that cannot tell: the caller goes by way of the blocking pool.
-            Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INTR | Errno::NOSYS) => Ok(None),
-            Err(e) => Err(e.into()),
-        }
+        resident(rustix::io::preadv2(&self.0, &mut parts, position, ReadWriteFlags::NOWAIT), wanted)
     }
 
     fn cached(&self, position: u64, len: usize) -> io::Result<Cached> {
@@ -304,6 +311,18 @@ impl File for DiskFile {
     }
 }
 
+/// Interprets the result of a non-blocking read; `None` sends the caller to the blocking pool.
+fn resident(read: Result<usize, Errno>, wanted: usize) -> io::Result<Option<usize>> {
+    match read {
+        // Linux 5.9 and 5.10 may return 0 before the end of the file (readv(2), BUGS).
+        Ok(0) if wanted > 0 => Ok(None),
+        Ok(read) => Ok(Some(read)),
+        // Not resident, not supported by the file system, or forbidden by a seccomp filter.
+        Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INTR | Errno::NOSYS | Errno::PERM) => Ok(None),
+        Err(e) => Err(e.into()),
+    }
+}
+
 /// Goes on with `write`, a `pwritev`, until all of `left` lies from `at` on.
 fn write_all_parts(
     mut left: &mut [io::IoSlice<'_>],
@@ -340,6 +359,15 @@ mod tests {
                 if most == 0 { Err(io::ErrorKind::WriteZero) } else { Ok(*b"..headbody..") };
             assert_eq!(written.map(|()| file).map_err(|error| error.kind()), expected);
         }
+    }
+
+    #[test]
+    fn a_non_blocking_read_of_nothing_or_a_forbidden_one_means_not_resident() {
+        assert_eq!(resident(Ok(0), 10).unwrap(), None);
+        assert_eq!(resident(Err(Errno::PERM), 10).unwrap(), None);
+        assert_eq!(resident(Ok(4), 10).unwrap(), Some(4));
+        assert_eq!(resident(Ok(0), 0).unwrap(), Some(0));
+        assert!(resident(Err(Errno::IO), 10).is_err());
     }
 
     #[test]

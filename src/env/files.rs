@@ -24,7 +24,8 @@ pub enum OpenMode {
     CreateOrTruncate,
 }
 
-/// A regular file or a directory; everything else counts as a file.
+/// A regular file or a directory. Symbolic links are followed; everything else, including a
+/// dangling link, counts as a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
     /// Not a directory.
@@ -108,6 +109,11 @@ pub trait FileSystem: Send + Sync + Debug {
     fn probe_lock(&self, path: &Path) -> Result<(), LockError> {
         let _ = path;
         Ok(())
+    }
+    /// Where `path` points if it is a symbolic link; `None` if it is anything else or missing.
+    fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        let _ = path;
+        Ok(None)
     }
     /// Room on the volume of `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;

@@ -26,6 +26,7 @@ pub use files::{
     OpenMode, write_atomically,
 };
 pub use memory::{bound_allocator, give_memory_back, memory_limit};
+pub(crate) use no_room::is_out_of_descriptors;
 pub use no_room::{is_no_room, is_of_a_name};
 pub use overlay::{Change, Overlay};
 pub use process::{

@@ -6,9 +6,13 @@ use rustix::io::Errno;
 
 /// True if the disk is full or the process may open no more files: what was not written can be written later.
 pub fn is_no_room(error: &io::Error) -> bool {
-    let no_descriptor = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        || error.raw_os_error().is_some_and(|code| no_descriptor.contains(&code))
+        || is_out_of_descriptors(error)
+}
+
+/// True if the process or the system may open no more files.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// True if a name is not there, or not what it should be, or may not be used: that says something of one file, or of the directory it

@@ -255,6 +255,11 @@ impl FileSystem for Overlay {
         self.below.probe_lock(path)
     }
 
+    fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        let is_replaced = self.nodes.lock().contains_key(path);
+        if is_replaced { Ok(None) } else { self.below.link_target(path) }
+    }
+
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         self.below.space(path)
     }

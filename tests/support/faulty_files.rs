@@ -278,6 +278,10 @@ impl FileSystem for FaultyFiles {
         Ok(Box::new(ObservedLock { lock: Some(lock), faults: Arc::clone(&self.0) }))
     }
 
+    fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
+        self.0.below().link_target(path)
+    }
+
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         self.0.reach(path)?;
         self.0.below().space(path)
