@@ -306,10 +306,14 @@ fn list_directories(
     let entries = files
         .list(path)
         .map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })?;
-    let directories = entries.into_iter().filter(|entry| entry.kind == EntryKind::Directory);
-    let parsed = directories.map(|entry| {
+    let parsed = entries.into_iter().filter_map(|entry| {
         let meaning = DirectoryName::parse(&entry.name);
-        (entry.name, meaning)
+        // A link whose target is gone still stands for its partition, which is then offline.
+        let is_dangling_link = || {
+            matches!(meaning, DirectoryName::Partition(_) | DirectoryName::Delete)
+                && !matches!(files.stat(&path.join(&entry.name)), Ok(Some(_)))
+        };
+        (entry.kind == EntryKind::Directory || is_dangling_link()).then_some((entry.name, meaning))
     });
     Ok(parsed.collect())
 }

@@ -8,6 +8,7 @@ mod clean_shutdown;
 mod directory_name;
 mod found_directory;
 mod log_directory;
+pub(crate) mod manifest;
 mod meta_properties;
 
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};

@@ -1,0 +1,276 @@
+//! `highwater-partition-manifest`: which partitions have had a log in this log directory.
+//!
+//! A partition gets its directory on first use, so a missing directory alone does not tell a
+//! partition that was never written to from one whose data was removed. The manifest does. It is
+//! append-only text, one entry per line; the last entry for a partition wins:
+//!
+//! ```text
+//! <version 1> <topic id> <topic> <partition> <CRC-32C of the text before the last space, hex>
+//! ```
+//!
+//! An entry is appended only after the partition's directory and first segment are durable, so a
+//! crash never leaves an entry without them. Invalid lines are skipped. Kafka ignores the file.
+//! Any thread may append; the sync threads sync it together with the first records.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::env::{File, FileSystem, OpenMode, is_of_a_name, write_atomically};
+use crate::types::{PartitionIndex, TopicId, TopicName, TopicPartition};
+
+const FILE_NAME: &str = "highwater-partition-manifest";
+const VERSION: &str = "1";
+
+/// Obsolete lines that never justify a rewrite.
+const OBSOLETE_LINES_MIN: usize = 100;
+
+/// The topic that each partition's log belongs to, or last belonged to.
+pub(crate) type Entries = HashMap<TopicPartition, TopicId>;
+
+/// The manifest of one log directory.
+#[derive(Debug)]
+pub(crate) struct Manifest {
+    files: Arc<dyn FileSystem>,
+    directory: PathBuf,
+    state: Mutex<State>,
+    /// Appends made in this run.
+    appended: AtomicU64,
+    /// How many of them are durable.
+    synced: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: Entries,
+    /// Lines in the file, including superseded and invalid ones.
+    lines: usize,
+    len_bytes: u64,
+    ends_mid_line: bool,
+    /// The file cannot be accessed; entries are kept in memory only.
+    is_inaccessible: bool,
+    /// Opened by the first append; its name is durable by then.
+    file: Option<Arc<dyn File>>,
+}
+
+/// Appends that still have to be synced.
+#[derive(Debug)]
+pub(crate) struct UnsyncedAppends {
+    pub(crate) file: Arc<dyn File>,
+    count: u64,
+}
+
+impl Manifest {
+    /// Reads the manifest of a log directory; a missing one is empty. Blocks.
+    pub(crate) fn load(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<Self> {
+        let path = Self::path_in(directory);
+        let state = match files.read(&path) {
+            Ok(bytes) => State::decode(&bytes.unwrap_or_default(), &path),
+            Err(error) if is_of_a_name(&error) => {
+                tracing::error!(file = %path.display(), %error, "cannot read the partition manifest; only checkpoints will reveal a removed partition directory");
+                State { is_inaccessible: true, ..State::default() }
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Self {
+            files: Arc::clone(files),
+            directory: directory.to_owned(),
+            state: Mutex::new(state),
+            appended: AtomicU64::new(0),
+            synced: AtomicU64::new(0),
+        })
+    }
+
+    /// Path of the manifest of a log directory.
+    pub(crate) fn path_in(directory: &Path) -> PathBuf {
+        directory.join(FILE_NAME)
+    }
+
+    /// The topic that last had a log of this name here.
+    pub(crate) fn topic_of(&self, partition: &TopicPartition) -> Option<TopicId> {
+        self.state.lock().entries.get(partition).copied()
+    }
+
+    /// A copy of all entries.
+    pub(crate) fn entries(&self) -> Entries {
+        self.state.lock().entries.clone()
+    }
+
+    /// Appends the entries that are not there yet, without syncing them. Blocks.
+    pub(crate) fn record(&self, topic: TopicId, partitions: &[TopicPartition]) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let is_new = |partition: &&TopicPartition| state.entries.get(*partition) != Some(&topic);
+        let new: Vec<&TopicPartition> = partitions.iter().filter(is_new).collect();
+        if !new.is_empty() && !state.is_inaccessible {
+            let mut text = String::from(if state.ends_mid_line { "\n" } else { "" });
+            text.extend(new.iter().map(|partition| encode_line(partition, topic)));
+            // After a failure the next append overwrites whatever was written.
+            self.open(&mut state)?.write_all_at(text.as_bytes(), state.len_bytes)?;
+            state.len_bytes += text.len() as u64;
+            state.lines += new.len();
+            state.ends_mid_line = false;
+            self.appended.fetch_add(1, Ordering::AcqRel);
+        }
+        state.entries.extend(new.into_iter().map(|partition| (partition.clone(), topic)));
+        Ok(())
+    }
+
+    fn open(&self, state: &mut State) -> io::Result<Arc<dyn File>> {
+        if let Some(file) = &state.file {
+            return Ok(Arc::clone(file));
+        }
+        let file = self.files.open(&Self::path_in(&self.directory), OpenMode::CreateOrKeep)?;
+        self.files.sync_dir(&self.directory)?;
+        Ok(Arc::clone(state.file.insert(file)))
+    }
+
+    /// The file, if it has unsynced appends. Takes no lock otherwise.
+    pub(crate) fn unsynced(&self) -> Option<UnsyncedAppends> {
+        let count = self.appended.load(Ordering::Acquire);
+        if count <= self.synced.load(Ordering::Acquire) {
+            return None;
+        }
+        Some(UnsyncedAppends { file: self.state.lock().file.clone()?, count })
+    }
+
+    /// The caller has synced `appends.file`.
+    pub(crate) fn mark_synced(&self, appends: &UnsyncedAppends) {
+        self.synced.fetch_max(appends.count, Ordering::AcqRel);
+    }
+
+    /// Makes all appends durable. Blocks.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        let Some(appends) = self.unsynced() else { return Ok(()) };
+        appends.file.sync()?;
+        self.mark_synced(&appends);
+        Ok(())
+    }
+
+    /// Drops entries, and rewrites the file once most of its lines are obsolete. Blocks.
+    pub(crate) fn retain(&self, keep: impl Fn(&TopicPartition, TopicId) -> bool) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.entries.retain(|partition, topic| keep(partition, *topic));
+        let live = state.entries.len();
+        if state.lines <= 2 * live + OBSOLETE_LINES_MIN {
+            return Ok(());
+        }
+        let lines = state.entries.iter().map(|(partition, topic)| encode_line(partition, *topic));
+        let text: String = lines.collect();
+        let path = Self::path_in(&self.directory);
+        let written = write_atomically(self.files.as_ref(), &path, text.as_bytes());
+        // The rename may have happened even if the call failed, so the old handle is of no use.
+        // Appending at the old length is safe for either file: a hole is an invalid line.
+        if let Some(file) = state.file.take() {
+            file.sync()?;
+        }
+        self.synced.fetch_max(self.appended.load(Ordering::Acquire), Ordering::AcqRel);
+        state.ends_mid_line = written.is_err();
+        written?;
+        (state.lines, state.len_bytes) = (live, text.len() as u64);
+        Ok(())
+    }
+}
+
+impl State {
+    fn decode(bytes: &[u8], path: &Path) -> Self {
+        let lines = || bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        let valid: Vec<_> = lines().filter_map(decode_line).collect();
+        let count = lines().count();
+        if valid.len() < count {
+            tracing::warn!(file = %path.display(), lines = count - valid.len(), "skipping invalid lines of the partition manifest; a partition is recorded again when its log is opened");
+        }
+        Self {
+            entries: valid.into_iter().collect(),
+            lines: count,
+            len_bytes: bytes.len() as u64,
+            ends_mid_line: bytes.last().is_some_and(|byte| *byte != b'\n'),
+            ..Self::default()
+        }
+    }
+}
+
+fn encode_line(partition: &TopicPartition, topic: TopicId) -> String {
+    let entry = format!("{VERSION} {topic} {} {}", partition.topic, partition.partition);
+    format!("{entry} {:08x}\n", crc32c::crc32c(entry.as_bytes()))
+}
+
+fn decode_line(line: &[u8]) -> Option<(TopicPartition, TopicId)> {
+    let (entry, checksum) = str::from_utf8(line).ok()?.rsplit_once(' ')?;
+    if u32::from_str_radix(checksum, 16).ok()? != crc32c::crc32c(entry.as_bytes()) {
+        return None;
+    }
+    let [VERSION, id, topic, partition] = entry.split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let topic = TopicName::new(topic).ok()?;
+    let partition = PartitionIndex::new(partition.parse().ok()?);
+    Some((TopicPartition { topic, partition }, id.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Disk, Random, SeededRandom};
+    use crate::types::Uuid;
+
+    /// Version 1. The checksums were computed with an independent CRC-32C implementation.
+    const FIXTURE: &[u8] = include_bytes!("../../tests/golden/partition-manifest-v1");
+    const OLD: TopicId = Uuid::from_bytes([1; 16]);
+    const NEW: TopicId = Uuid::from_bytes([2; 16]);
+
+    fn orders(index: i32) -> TopicPartition {
+        let topic = TopicName::new("orders").unwrap();
+        TopicPartition { topic, partition: PartitionIndex::new(index) }
+    }
+
+    fn load(directory: &Path) -> Manifest {
+        Manifest::load(&(Arc::new(Disk) as Arc<dyn FileSystem>), directory).unwrap()
+    }
+
+    #[test]
+    fn version_1_is_written_byte_for_byte_and_the_last_entry_wins() {
+        let directory = tempfile::tempdir().unwrap();
+        let manifest = load(directory.path());
+        manifest.record(OLD, &[orders(0), orders(1)]).unwrap();
+        manifest.record(OLD, &[orders(1)]).unwrap();
+        manifest.record(NEW, &[orders(0)]).unwrap();
+        assert_eq!(Disk.read(&Manifest::path_in(directory.path())).unwrap().unwrap(), FIXTURE);
+        let expected = Entries::from([(orders(0), NEW), (orders(1), OLD)]);
+        assert_eq!(load(directory.path()).entries(), expected);
+    }
+
+    #[test]
+    fn damage_never_invents_an_entry_or_hides_a_later_one() {
+        let random = SeededRandom::new(15);
+        let below = |bound: usize| (random.next_u64() % bound as u64) as usize;
+        let directory = tempfile::tempdir().unwrap();
+        let written = [(orders(0), OLD), (orders(1), OLD), (orders(0), NEW), (orders(7), NEW)];
+        for _ in 0..100 {
+            let mut bytes = FIXTURE.to_vec();
+            bytes[below(FIXTURE.len())] ^= 1 << below(8);
+            bytes.truncate(below(FIXTURE.len() + 1));
+            let path = Manifest::path_in(directory.path());
+            Disk.open(&path, OpenMode::CreateOrTruncate).unwrap().write_all_at(&bytes, 0).unwrap();
+            load(directory.path()).record(NEW, &[orders(7)]).unwrap();
+            let entries = load(directory.path()).entries();
+            assert_eq!(entries.get(&orders(7)), Some(&NEW), "{bytes:?}");
+            assert!(entries.into_iter().all(|entry| written.contains(&entry)), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn a_rewrite_drops_obsolete_lines_and_appends_continue() {
+        let directory = tempfile::tempdir().unwrap();
+        let manifest = load(directory.path());
+        manifest.record(OLD, &(0..200).map(orders).collect::<Vec<_>>()).unwrap();
+        manifest.record(NEW, &[orders(0)]).unwrap();
+        manifest.retain(|_, topic| topic == NEW).unwrap();
+        manifest.record(NEW, &[orders(1)]).unwrap();
+        let expected = Entries::from([(orders(0), NEW), (orders(1), NEW)]);
+        assert_eq!(load(directory.path()).entries(), expected);
+    }
+}
