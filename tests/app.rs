@@ -221,6 +221,21 @@ fn more_partitions_and_segments_than_descriptors_are_recovered_and_stopped_clean
 }
 
 #[test]
+fn more_partitions_than_descriptors_are_written_to_at_once() {
+    let directory = DataDirectories::one();
+    let mut process = Process::start_with_descriptors(directory.path(), 64);
+    let address = process.address().to_string();
+    commanded(&["topic", "create", "wide", "--partitions", "150", "--broker", &address], "");
+    let keyed: String = (0..1_000).map(|key| format!("{key}:value\n")).collect();
+    commanded(&["produce", "wide", "--key-separator", ":", "--broker", &address], &keyed);
+    let written = (0..150).filter(|index| directory.path().join(format!("wide-{index}")).exists());
+    assert!(written.count() > 128, "the keys are spread over twice as many partitions");
+    process.signal(libc::SIGTERM);
+    assert_eq!(process.wait(), Some(0));
+    assert!(has_clean_mark(directory.path()));
+}
+
+#[test]
 fn a_stop_that_fails_ends_with_an_error() {
     for in_the_way in ["t-0/00000000000000000001.snapshot", ".kafka_cleanshutdown.tmp"] {
         let directory = tempfile::tempdir().unwrap();

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::data_directory::DataDirectory;
 use super::partition::Partition;
 use crate::env::Clock;
+use crate::types::{PartitionIndex, TopicId, TopicPartition};
 
 /// Something to be done once.
 #[derive(Clone, Debug)]
@@ -20,6 +21,14 @@ pub enum Job {
     Sync(Weak<Partition>),
     /// The checkpoints of a directory.
     Checkpoint(Weak<DataDirectory>),
+    /// Rewrites the checkpoints of a directory if they still hold entries of deleted topics.
+    PurgeCheckpoints(Weak<DataDirectory>),
+    /// Checks partition directories for links and missing segments.
+    CheckDirectories(Vec<TopicPartition>),
+    /// Tries again to open an offline partition.
+    Reopen(TopicId, PartitionIndex),
+    /// No descriptor was left: closes the files of all idle logs.
+    CloseIdleLogs,
     /// Logs of a directory that nobody has written to for a while.
     Rest(Weak<DataDirectory>),
     /// Something may have become dirty in a compacted log.

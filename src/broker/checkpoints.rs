@@ -1,5 +1,6 @@
 //! What the checkpoints of a log directory hold: values of the open partitions over those found at the start, so that a
-//! partition that was not touched in this life keeps its entry.
+//! partition that was not touched in this life keeps its entry. Entries of deleted topics are purged
+//! shortly after the deletion, and in any case before a successor of the same name gets a log.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use crate::log::LogStartCheckpoint;
 use crate::storage::{Checkpoint, OffsetCheckpoint};
-use crate::types::Offset;
+use crate::types::{Offset, TopicPartition};
 
 /// All of a directory. The cleaner and the mover write theirs as well. Recovery points come last, so that syncs under way reach
 /// the interim snapshots meanwhile.
@@ -28,6 +29,50 @@ impl PartitionRegistry {
         kind: Checkpoint,
     ) -> io::Result<()> {
         let _one_at_a_time = directory.lock_checkpoints();
+        self.write_locked(directory, kind)
+    }
+
+    /// Rewrites all checkpoints of `directory` if they may hold stale entries. Blocks.
+    pub(super) fn purge_checkpoints(
+        self: &Arc<Self>,
+        directory: &Arc<DataDirectory>,
+    ) -> io::Result<()> {
+        let _one_at_a_time = directory.lock_checkpoints();
+        // Taken first: a topic that is deleted during the rewrite may still be in its result.
+        let stale = directory.stale_entries().on_disk();
+        if stale.is_empty() || directory.is_offline() {
+            return Ok(());
+        }
+        CHECKPOINTS.into_iter().try_for_each(|kind| self.write_locked(directory, kind))?;
+        if directory.stale_entries().purged(&stale) {
+            directory.plan_purge();
+        }
+        Ok(())
+    }
+
+    /// Purges the entries of a predecessor before the log of `name` is created in `place`. Other log
+    /// directories may fail: their entries cannot apply before a move, which rewrites them. Blocks.
+    pub(super) fn purge_predecessor(
+        self: &Arc<Self>,
+        name: &TopicPartition,
+        place: &Arc<DataDirectory>,
+    ) -> io::Result<()> {
+        for directory in self.directories() {
+            if directory.stale_entries().is_on_disk(name)
+                && let Err(error) = self.purge_checkpoints(directory)
+                && Arc::ptr_eq(directory, place)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    fn write_locked(
+        self: &Arc<Self>,
+        directory: &Arc<DataDirectory>,
+        kind: Checkpoint,
+    ) -> io::Result<()> {
         if kind == Checkpoint::LogStart && self.lacks_log_starts(directory) {
             return Ok(());
         }
@@ -49,7 +94,7 @@ impl PartitionRegistry {
     /// start that nothing was deleted from them.
     fn lacks_log_starts(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> bool {
         directory.log_start_checkpoint() == LogStartCheckpoint::Lost
-            && !self.unopened(directory).is_empty()
+            && self.unopened(directory).iter().any(|closed| !closed.is_missing())
     }
 
     /// The content that a checkpoint of `directory` should have now.
@@ -62,7 +107,7 @@ impl PartitionRegistry {
         let found = self.found_in(directory);
         let mut offsets: OffsetCheckpoint = at_start
             .iter()
-            .filter(|(name, _)| found.contains(*name))
+            .filter(|(name, _)| found.contains(*name) && !directory.stale_entries().is_hidden(name))
             .map(|(name, offset)| (name.clone(), *offset))
             .collect();
         offsets.extend(directory.incoming(kind));

@@ -64,6 +64,7 @@ impl Broker {
     }
 
     fn close_partitions(&self) -> Result<(), CloseError> {
+        self.close_idle_logs();
         let mut partitions = self.partitions.open_partitions();
         for partition in &partitions {
             partition.retire();
@@ -127,7 +128,9 @@ fn close_each(left: &Mutex<Vec<Arc<Partition>>>) {
         if partition.directory().is_offline() {
             continue;
         }
-        if let Err(error) = partition.lock().log.close() {
+        let closed =
+            partition.directory().open_logs().retry(|| partition.lock().log.close_or_defer());
+        if let Err(error) = closed {
             // The stop is not marked as clean then.
             partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
         }

@@ -42,6 +42,7 @@ impl ShardLog for CoordinatorLog {
                 each(entry);
             }
         });
+        partition.count_read_descriptors();
         read.map_err(|error| {
             if error.kind() != io::ErrorKind::InvalidData {
                 partition.fail("reading", &error);

@@ -14,19 +14,23 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::agenda::{Agenda, Job};
+use super::checkpoints::CHECKPOINTS;
+use super::open_logs::OpenLogs;
 use super::partition::Partition;
 use super::registry::FailedDirectory;
 use super::room::Room;
+use super::stale_entries::StaleEntries;
 use super::sync::SyncQueues;
 use crate::config::{Durability, TopicSettings};
-use crate::env::{Env, Shutdown, is_no_room};
+use crate::env::{Env, Shutdown, descriptor_limit, is_no_room};
 use crate::log::{LogStartCheckpoint, StartMode};
 use crate::metadata::MetadataStore;
 use crate::observe::{Health, Metrics};
+use crate::storage::manifest::Manifest;
 use crate::storage::{
     Checkpoint, CleanShutdown, LastStop, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
 };
-use crate::types::{DirectoryId, Offset, TopicPartition};
+use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
 
 /// How long a slow append is remembered.
 const STALL_MEMORY: Duration = Duration::from_millis(100);
@@ -34,6 +38,10 @@ const STALL_MEMORY: Duration = Duration::from_millis(100);
 /// A log that nobody has written to for as long, or up to twice as long, is put to rest: an idle partition holds no descriptor and
 /// no memory for its newest bytes.
 const REST_INTERVAL_MS: i64 = 10_000;
+
+/// Delay before the entries of a deleted topic leave the checkpoint files, so that a series of
+/// deletions shares one rewrite. A successor of the same name does not wait for it.
+const PURGE_DELAY_MS: i64 = 500;
 
 /// One log directory in use.
 #[derive(Debug)]
@@ -48,6 +56,8 @@ pub struct DataDirectory {
     log_start_checkpoint: LogStartCheckpoint,
     high_watermarks: OffsetCheckpoint,
     cleaned: OffsetCheckpoint,
+    stale: StaleEntries,
+    manifest: Manifest,
     /// Copies that are about to become logs here: what the checkpoints say of them.
     incoming: Mutex<BTreeMap<TopicPartition, Incoming>>,
     /// Held from collecting the values of a checkpoint until they are written, so that older ones never come last.
@@ -96,6 +106,7 @@ pub struct DirectoryFailures {
     shutdown: Shutdown,
     health: Arc<Health>,
     metrics: Arc<Metrics>,
+    open_logs: OpenLogs,
 }
 
 impl DirectoryFailures {
@@ -108,7 +119,8 @@ impl DirectoryFailures {
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
         let online = AtomicUsize::new(directories);
-        Arc::new(Self { online, metadata, shutdown, health, metrics })
+        let open_logs = OpenLogs::new(descriptor_limit());
+        Arc::new(Self { online, metadata, shutdown, health, metrics, open_logs })
     }
 
     /// A directory that was counted could not be taken in.
@@ -143,6 +155,8 @@ impl DataDirectory {
         failures: Arc<DirectoryFailures>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = directory.path().to_owned();
+        let manifest = Manifest::load(&env.files, &path)
+            .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
         let sync_queues = SyncQueues::start(env, directory.directory_id(), &failures.metrics)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let read = |kind| read_checkpoint(&directory, kind);
@@ -166,6 +180,8 @@ impl DataDirectory {
             log_starts: log_starts.unwrap_or_default(),
             high_watermarks: high_watermarks.unwrap_or_default(),
             cleaned: cleaned.unwrap_or_default(),
+            stale: StaleEntries::default(),
+            manifest,
             incoming: Mutex::default(),
             checkpointing: Mutex::new(()),
             files: Mutex::new(Some(directory)),
@@ -220,7 +236,7 @@ impl DataDirectory {
     pub fn start_mode(&self, partition: &TopicPartition) -> StartMode {
         if self.needs_recovery() {
             let recovery_point =
-                self.recovery_points.get(partition).copied().unwrap_or(Offset::ZERO);
+                self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
             StartMode::Unclean { recovery_point }
         } else {
             StartMode::Clean
@@ -232,7 +248,7 @@ impl DataDirectory {
         self.log_start_checkpoint
     }
 
-    /// What a checkpoint said at the start.
+    /// What a checkpoint said at the start, including entries of topics that were deleted.
     pub fn checkpoint_at_start(&self, kind: Checkpoint) -> &OffsetCheckpoint {
         match kind {
             Checkpoint::RecoveryPoint => &self.recovery_points,
@@ -240,6 +256,77 @@ impl DataDirectory {
             Checkpoint::HighWatermark => &self.high_watermarks,
             Checkpoint::Cleaner => &self.cleaned,
         }
+    }
+
+    /// A partition's checkpoint entry as read at startup, unless it belongs to a deleted topic.
+    pub(crate) fn checkpoint_entry(
+        &self,
+        kind: Checkpoint,
+        partition: &TopicPartition,
+    ) -> Option<Offset> {
+        let entry = self.checkpoint_at_start(kind).get(partition).copied();
+        entry.filter(|_| !self.stale.is_hidden(partition))
+    }
+
+    /// The highest offset in a partition's checkpoint entries at startup.
+    pub(super) fn known_end(&self, partition: &TopicPartition) -> Offset {
+        let entries = CHECKPOINTS.iter().filter_map(|kind| self.checkpoint_entry(*kind, partition));
+        entries.max().unwrap_or(Offset::ZERO)
+    }
+
+    /// True if this partition of this very topic is known to have had a log here.
+    pub(super) fn had_log(&self, partition: &TopicPartition, topic: TopicId) -> bool {
+        match self.manifest.topic_of(partition) {
+            Some(recorded) => recorded == topic,
+            None => self.known_end(partition) > Offset::ZERO,
+        }
+    }
+
+    /// True if, in addition, its recovery point was above 0 at startup.
+    pub(super) fn had_synced_records(&self, partition: &TopicPartition, topic: TopicId) -> bool {
+        self.checkpoint_entry(Checkpoint::RecoveryPoint, partition) > Some(Offset::ZERO)
+            && self.had_log(partition, topic)
+    }
+
+    /// The checkpoint entries under this name no longer apply; schedules their removal from disk.
+    pub(super) fn discard_entries(self: &Arc<Self>, partition: &TopicPartition) {
+        if CHECKPOINTS.iter().any(|kind| self.checkpoint_at_start(*kind).contains_key(partition)) {
+            self.stale.hide(partition);
+        }
+        if self.stale.add(partition) {
+            self.plan_purge();
+        }
+    }
+
+    /// Schedules the removal of stale checkpoint entries.
+    pub(super) fn plan_purge(self: &Arc<Self>) {
+        self.agenda.plan(PURGE_DELAY_MS, Job::PurgeCheckpoints(Arc::downgrade(self)));
+    }
+
+    /// Records whose checkpoint entries these are before their directories are renamed. Otherwise a
+    /// crash could leave entries that look like the lost log of a successor. Blocks.
+    pub(super) fn record_deleted(&self, topic: TopicId, partitions: &[TopicPartition]) {
+        let recorded = self.open_logs().retry(|| self.manifest.record(topic, partitions));
+        if let Err(error) = recorded.and_then(|()| self.manifest.sync()) {
+            tracing::warn!(directory = %self.path.display(), %error, "cannot record a deleted topic in the partition manifest; the deletion continues");
+        }
+    }
+
+    pub(super) fn stale_entries(&self) -> &StaleEntries {
+        &self.stale
+    }
+
+    pub(super) fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// The logs that hold descriptors, in this and all other log directories.
+    pub(super) fn open_logs(&self) -> &OpenLogs {
+        &self.failures.open_logs
+    }
+
+    pub(crate) fn health(&self) -> &Arc<Health> {
+        &self.failures.health
     }
 
     /// The queues of its sync threads.
@@ -357,7 +444,7 @@ impl DataDirectory {
     pub fn write_checkpoint(&self, kind: Checkpoint, offsets: &OffsetCheckpoint) -> io::Result<()> {
         let files = self.files.lock();
         let Some(directory) = files.as_ref() else { return Ok(()) };
-        let written = directory.write_checkpoint(kind, offsets);
+        let written = self.open_logs().retry(|| directory.write_checkpoint(kind, offsets));
         if let Err(error) = &written {
             // No room is no damage: the old checkpoint is still valid and only makes recovery longer.
             if !is_no_room(error) {
@@ -369,7 +456,7 @@ impl DataDirectory {
 
     /// Makes creations, renames and removals in it durable. Blocks.
     pub fn sync_names(&self) -> io::Result<()> {
-        self.env.files.sync_dir(&self.path)
+        self.open_logs().retry(|| self.env.files.sync_dir(&self.path))
     }
 
     /// Ends the sync thread and, if `mark` is given and nothing failed, marks the clean stop. Blocks.

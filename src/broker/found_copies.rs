@@ -10,10 +10,10 @@ use super::data_directory::DataDirectory;
 use super::found_partitions::Found;
 use super::moves::Move;
 use super::open::OpenBroker;
-use crate::env::FileSystem;
-use crate::log::format::partition_metadata;
-use crate::log::moving::{LogCopy, PARTITION_METADATA};
-use crate::metadata::{Image, Topic};
+use super::registry::topic_id_in;
+use crate::env::{FileSystem, is_no_room};
+use crate::log::moving::LogCopy;
+use crate::metadata::Image;
 use crate::storage::{deleted_name, stray_name};
 use crate::types::{DirectoryId, TopicPartition};
 
@@ -80,7 +80,17 @@ pub(super) fn settle_copies(
     for copy in copies {
         let files = args.env.files.as_ref();
         let topic = image.topic(copy.name.topic.as_str());
-        let Some(topic) = topic.filter(|topic| is_of(files, &copy, topic)) else {
+        // A copy says from its first moment on which topic it is of.
+        let id = match topic_id_in(files, &copy.path) {
+            Ok(id) => id,
+            Err(error) => {
+                tracing::error!(copy = %copy.path.display(), %error, "cannot read the topic id of a future log; leaving it for the next start");
+                continue;
+            }
+        };
+        let index = copy.name.partition;
+        let Some(topic) = topic.filter(|it| id == Some(it.id) && it.partition(index).is_some())
+        else {
             if topic.is_some() && is_empty(files, &copy) {
                 remove(files, &copy.path);
             } else {
@@ -109,13 +119,6 @@ pub(super) fn settle_copies(
     moves
 }
 
-/// A copy says from its first moment on which topic it is of.
-fn is_of(files: &dyn FileSystem, copy: &FoundCopy, topic: &Topic) -> bool {
-    let read = files.read(&copy.path.join(PARTITION_METADATA));
-    let id = read.ok().flatten().and_then(|bytes| partition_metadata::decode(&bytes).ok());
-    id == Some(topic.id) && topic.partition(copy.name.partition).is_some()
-}
-
 /// Killed before it said so, it holds no records yet.
 fn is_empty(files: &dyn FileSystem, copy: &FoundCopy) -> bool {
     let listed = files.list(&copy.path);
@@ -128,7 +131,7 @@ fn take_the_place(args: &OpenBroker, found: &mut Found, copy: &FoundCopy) {
     if let Some(source) = found.get(&copy.name) {
         let gone = source.path().join(deleted_name(&copy.name, args.env.random.uuid()));
         let renamed = files.rename(&source.path().join(copy.name.to_string()), &gone);
-        if let Err(error) = renamed.and_then(|()| source.sync_names()) {
+        if let Err(error) = renamed.and_then(|()| sync_or_defer(source)) {
             source.fail(&format!("moving {} away failed: {error}", copy.name));
             found.insert(copy.name.clone(), Arc::clone(source));
             return;
@@ -136,7 +139,7 @@ fn take_the_place(args: &OpenBroker, found: &mut Found, copy: &FoundCopy) {
         source.plan(Job::RemoveDirectory(gone));
     }
     let place = copy.directory.path().join(copy.name.to_string());
-    let renamed = files.rename(&copy.path, &place).and_then(|()| copy.directory.sync_names());
+    let renamed = files.rename(&copy.path, &place).and_then(|()| sync_or_defer(&copy.directory));
     found.insert(copy.name.clone(), Arc::clone(&copy.directory));
     match renamed {
         Ok(()) => {
@@ -145,6 +148,18 @@ fn take_the_place(args: &OpenBroker, found: &mut Found, copy: &FoundCopy) {
         Err(error) => {
             copy.directory.fail(&format!("taking {} in failed: {error}", copy.name));
         }
+    }
+}
+
+/// Without a descriptor or disk space the next checkpoint syncs the directory. If a crash undoes
+/// the rename before that, the next start repeats it.
+fn sync_or_defer(directory: &Arc<DataDirectory>) -> std::io::Result<()> {
+    match directory.sync_names() {
+        Err(error) if is_no_room(&error) => {
+            directory.mark_changed();
+            Ok(())
+        }
+        result => result,
     }
 }
 

@@ -13,12 +13,11 @@ use std::sync::Arc;
 use super::agenda::{Agenda, Job};
 use super::data_directory::{DataDirectory, DirectoryFailures};
 use super::found_copies::{FoundCopy, settle_copies};
+use super::found_entries::{add_absent, discard_inherited, discard_orphans};
 use super::moves::Move;
 use super::open::OpenBroker;
-use super::registry::{FailedDirectory, Placement};
-use crate::env::Env;
-use crate::log::format::partition_metadata;
-use crate::log::moving::PARTITION_METADATA;
+use super::registry::{FailedDirectory, Placement, topic_id_in};
+use crate::env::{Env, is_out_of_descriptors};
 use crate::metadata::{DirectoryAssignment, Image};
 use crate::storage::{LastStop, LogDirectory, OpenDirectoryError, deleted_name, stray_name};
 use crate::types::{BrokerId, TopicPartition};
@@ -30,6 +29,8 @@ pub(super) struct FoundPartitions {
     pub(super) placement: Placement,
     /// Moves that go on.
     pub(super) moves: Vec<Arc<Move>>,
+    /// Partitions that had a log and have no directory.
+    pub(super) absent: Vec<TopicPartition>,
 }
 
 /// Partitions by the directory that holds them.
@@ -60,13 +61,15 @@ pub(super) fn start_directories(
     for directory in args.directories.drain(..) {
         let held = known_partitions(&args.env, &directory, image, agenda);
         let futures = directory.futures().to_vec();
-        for name in directory.being_deleted() {
+        let being_deleted = directory.being_deleted().to_vec();
+        for name in &being_deleted {
             agenda.plan(0, Job::RemoveDirectory(directory.path().join(name)));
         }
         let path = directory.path().to_owned();
         let (agenda, failures) = (Arc::clone(agenda), Arc::clone(&failures));
         match DataDirectory::start(&args.env, directory, agenda, Arc::clone(&failures)) {
             Ok(directory) => {
+                discard_inherited(&directory, &being_deleted, &held, image);
                 take_in(&mut found, held, &directory, image, node);
                 copies.extend(futures.into_iter().map(|(name, directory_name)| FoundCopy {
                     name,
@@ -75,7 +78,7 @@ pub(super) fn start_directories(
                 }));
                 directories.push(directory);
             }
-            Err(error) if path != args.metadata.directory() => {
+            Err(error) if path != args.metadata.directory() && !is_temporary(&error) => {
                 failed.push(FailedDirectory::of(path, &error));
                 failures.start_failed(failed.last().expect("just pushed"));
             }
@@ -84,7 +87,14 @@ pub(super) fn start_directories(
     }
     let moves = settle_copies(args, image, &mut found, copies, !failed.is_empty());
     tell_metadata(args, image, &found);
-    Ok(FoundPartitions { placement: Placement::new(directories, failed, found), moves })
+    let absent = add_absent(&directories, &mut found, image, node);
+    directories.iter().for_each(|directory| discard_orphans(directory, &found));
+    Ok(FoundPartitions { placement: Placement::new(directories, failed, found), moves, absent })
+}
+
+/// A lack of descriptors ends the start instead of leaving a sound directory offline for good.
+fn is_temporary(error: &OpenDirectoryError) -> bool {
+    matches!(error, OpenDirectoryError::Io { source, .. } if is_out_of_descriptors(source))
 }
 
 /// Adds the partitions of one directory.
@@ -179,8 +189,7 @@ pub(super) fn put_away_after_crash(
     agenda: &Agenda,
 ) -> bool {
     let from = directory.join(name.to_string());
-    let named = env.files.read(&from.join(PARTITION_METADATA)).ok().flatten();
-    let topic = named.and_then(|bytes| partition_metadata::decode(&bytes).ok());
+    let topic = topic_id_in(env.files.as_ref(), &from).ok().flatten();
     let is_deleted = |id| image.topic_by_id(id).is_none() && image.removed_topics.contains(&id);
     let to = directory.join(deleted_name(name, env.random.uuid()));
     if !topic.is_some_and(is_deleted) || env.files.rename(&from, &to).is_err() {

@@ -3,6 +3,7 @@
 //! One task sleeps until the next job of the agenda is due and runs it on the blocking pool. A broker that nobody writes to
 //! plans nothing but the passes, minutes apart.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,14 +12,18 @@ use super::agenda::Job;
 use super::checkpoints::CHECKPOINTS;
 use super::data_directory::DataDirectory;
 use super::partition::Partition;
+use super::registry::{Lookup, remove_deleted_directory};
 use crate::env::{self, is_no_room};
 use crate::log::Deleted;
+use crate::types::{PartitionIndex, TopicId};
 
 /// Longest time between two passes that forget idle producers, close what is still open of idle logs, and give
 /// what was freed back (Kafka's `producer.id.expiration.check.interval.ms`).
 const EXPIRY_INTERVAL_MS_MAX: i64 = 600_000;
 /// Shortest one, whatever `producer.id.expiration.ms` says.
 const EXPIRY_INTERVAL_MS_MIN: i64 = 1_000;
+/// Delay before a removal is retried that found no descriptor or disk space.
+const REMOVAL_RETRY_MS: i64 = 1_000;
 
 impl Broker {
     /// Starts the task; it ends when the shutdown is requested.
@@ -91,11 +96,18 @@ impl Broker {
                     self.cleaner.add(partition);
                 }
             }
-            Job::RemoveDirectory(path) => {
-                if let Err(error) = self.env.files.remove_dir_all(&path) {
-                    tracing::error!(directory = %path.display(), %error, "a deleted partition could not be removed");
+            Job::PurgeCheckpoints(directory) => {
+                if let Some(directory) = directory.upgrade() {
+                    self.purge_checkpoints(&directory);
                 }
             }
+            Job::CheckDirectories(names) => {
+                self.until_shutdown(names)
+                    .for_each(|name| self.partitions.check_directory_of(&name));
+            }
+            Job::Reopen(topic, index) => self.reopen(topic, index),
+            Job::CloseIdleLogs => self.close_idle_logs(),
+            Job::RemoveDirectory(path) => self.remove_directory(path),
             Job::RetentionOf(partition) => {
                 if let Some(partition) = partition.upgrade() {
                     self.apply_retention_to(&partition);
@@ -114,6 +126,55 @@ impl Broker {
         }
     }
 
+    /// Tries again to open an offline partition.
+    fn reopen(&self, topic: TopicId, index: PartitionIndex) {
+        let topic = self.metadata.image().topic_by_id(topic).cloned();
+        if let Some(Lookup::Closed(closed)) =
+            topic.map(|it| self.partitions.find_replica(&it, index))
+        {
+            closed.reopen();
+        }
+    }
+
+    /// Closes the files of all logs that have nothing to sync.
+    pub(super) fn close_idle_logs(&self) {
+        if let Some(directory) = self.partitions.directories().first() {
+            directory.open_logs().close_idle();
+        }
+    }
+
+    fn remove_directory(&self, path: PathBuf) {
+        match remove_deleted_directory(self.env.files.as_ref(), &path) {
+            Ok(()) => {}
+            Err(error) if is_no_room(&error) => {
+                self.close_idle_logs();
+                self.agenda.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
+            }
+            Err(error) => {
+                tracing::error!(directory = %path.display(), %error, "a deleted partition could not be removed");
+            }
+        }
+    }
+
+    /// Removes the entries of deleted topics from the checkpoints of a directory.
+    pub(super) fn purge_checkpoints(&self, directory: &Arc<DataDirectory>) {
+        if let Err(error) = self.partitions.purge_checkpoints(directory) {
+            tracing::warn!(directory = %directory.path().display(), %error, "cannot remove deleted topics from the checkpoints; retrying with the next checkpoint");
+            directory.mark_changed();
+        }
+    }
+
+    /// Syncs the partition manifest of a directory and drops the entries of deleted topics.
+    fn compact_manifest(&self, directory: &DataDirectory) {
+        let (manifest, stale) = (directory.manifest(), directory.stale_entries());
+        // The newest image for each entry: its topic may have been created just now.
+        let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
+        let compacted = manifest.retain(|name, topic| exists(topic) || stale.is_on_disk(name));
+        if let Err(error) = compacted.and_then(|()| manifest.sync()) {
+            tracing::warn!(directory = %directory.path().display(), %error, "cannot write the partition manifest; retrying with the next checkpoint");
+        }
+    }
+
     /// The next pass, in the place of the one that was planned before.
     pub(super) fn plan_expiry(&self) {
         let number = 1 + self.last_expiry.fetch_add(1, Ordering::Relaxed);
@@ -128,9 +189,11 @@ impl Broker {
 
     /// Writes the checkpoints of a directory if anything in them has moved.
     pub(super) fn checkpoint(&self, directory: &Arc<DataDirectory>) {
+        self.purge_checkpoints(directory);
         if directory.is_offline() || !directory.take_changed() {
             return;
         }
+        self.compact_manifest(directory);
         self.partitions.take_interim_snapshots(directory);
         for kind in CHECKPOINTS {
             if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
@@ -177,11 +240,13 @@ impl Broker {
     }
 
     fn apply_retention_to(&self, partition: &Arc<Partition>) {
+        partition.wait_for_descriptors();
+        // What is being cleaned is looked at in the next pass.
+        let Some(_busy) = partition.cleaning().try_lock() else { return };
+        // Under that lock, which a deletion waits for before it renames the directory.
         if partition.is_offline() || partition.is_retired() {
             return;
         }
-        // What is being cleaned is looked at in the next pass.
-        let Some(_busy) = partition.cleaning().try_lock() else { return };
         let high_watermark = partition.high_watermark();
         let mut appender = partition.lock();
         let deleted = appender.log.apply_retention(self.env.clock.wall(), high_watermark);
@@ -190,6 +255,7 @@ impl Broker {
             partition.retain_after_sync(&mut appender);
         }
         drop(appender);
+        partition.count_read_descriptors();
         match deleted {
             Ok(Deleted { segments: 0, .. }) => {}
             Ok(Deleted { segments, .. }) => {
@@ -202,6 +268,7 @@ impl Broker {
                 self.agenda.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
             }
             Err(error) if is_no_room(&error) => {
+                partition.free_descriptors_after(&error);
                 tracing::warn!(partition = %partition.name(), %error, "retention comes back later");
             }
             Err(error) => {
@@ -211,6 +278,10 @@ impl Broker {
     }
 
     fn remove_deleted_files(&self, partition: &Arc<Partition>) {
+        if partition.is_retired() {
+            // They go with the directory, and their paths may be a successor's by now.
+            return;
+        }
         let now = self.env.clock.wall();
         let mut removal = partition.lock().log.take_removal(now);
         match removal.run() {

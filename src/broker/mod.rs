@@ -18,6 +18,7 @@ mod delete_records;
 mod fetch;
 pub mod fetch_sessions;
 mod found_copies;
+mod found_entries;
 mod found_partitions;
 mod group_lag;
 mod groups;
@@ -26,6 +27,7 @@ mod in_force;
 mod moves;
 mod offsets;
 mod open;
+mod open_logs;
 mod partition;
 mod produce;
 mod producer_ids;
@@ -33,6 +35,7 @@ mod recovering;
 mod recovery_progress;
 mod registry;
 mod room;
+mod stale_entries;
 mod stalls;
 mod step;
 mod sync;
@@ -68,6 +71,8 @@ pub use self::open::OpenBroker;
 pub use self::partition::{Ends, Partition, PartitionAppendError};
 pub use self::produce::{Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced};
 use self::producer_ids::ProducerIds;
+#[allow(unused_imports, reason = "for `highwater repair`")]
+pub(crate) use self::registry::MissingLog;
 pub use self::registry::{
     ClosedPartition, FailedDirectory, Lookup, OpenPartitionError, PartitionRegistry,
 };
@@ -84,7 +89,7 @@ use crate::coordinator::groups::Groups;
 use crate::coordinator::runtime::{Coordinator, StateMemory};
 use crate::coordinator::transactions::{TransactionSettings, Transactions};
 use crate::env::{ByteBudget, Env, Shutdown};
-use crate::metadata::MetadataStore;
+use crate::metadata::{MetadataStore, Topic};
 use crate::observe::{Health, Metrics};
 use crate::types::{PartitionIndex, TopicId};
 
@@ -153,6 +158,13 @@ impl Broker {
             .map_or(Lookup::Unknown, |topic| self.partitions.find(topic, partition))
     }
 
+    /// As [`Broker::apply_image`] where only these topics were deleted or reconfigured; the cost
+    /// does not depend on the number of other topics. Blocks.
+    pub(crate) fn apply_topics(&self, topics: &[Arc<Topic>]) {
+        self.partitions.apply_topics(topics);
+        self.moves.call_off_deleted();
+    }
+
     /// Brings settings and partitions in line with the newest image: called after topics were deleted and configs changed. New topics and
     /// partitions need no call. Blocks.
     pub fn apply_image(&self) {
@@ -162,6 +174,7 @@ impl Broker {
             self.plan_expiry();
         }
         self.partitions.apply_image();
+        self.moves.call_off_deleted();
         let threads = self.partitions.cleaner_settings().threads;
         if let Err(error) = self.cleaner.set_threads(threads) {
             tracing::error!(threads, %error, "a thread of the cleaner cannot be started");

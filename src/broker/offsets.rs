@@ -157,6 +157,7 @@ fn answer(question: &OffsetQuestion, isolation: Isolation) -> Result<ListedOffse
         // Since a moment ago: what was just written is in memory.
         Readable::Open(partition) => answer_open(&partition, question, isolation),
         Readable::Unwritten(leader_epoch) => answer_unwritten(question, leader_epoch),
+        Readable::OnDisk if closed.lacks_leader() => Err(FetchError::NOT_LEADER),
         // It was tried to open it.
         Readable::OnDisk => Err(FetchError::Storage),
         Readable::Removed => Err(FetchError::UnknownPartition),

@@ -63,10 +63,11 @@ impl Broker {
             args.settings.log_flush_offset_checkpoint_interval_ms,
         );
         let image = args.metadata.image();
-        let FoundPartitions { placement, moves: found_moves } =
+        let FoundPartitions { placement, moves: found_moves, absent } =
             start_directories(&mut args, &image, &agenda)?;
         let in_force = Arc::new(SettingsInForce::new(Arc::clone(&args.settings), &image));
         let partitions = new_registry(&args, placement, &agenda, &in_force);
+        partitions.check_at_start(&absent);
         let coordinator_memory = StateMemory::new(Arc::clone(&args.budget));
         let producer_ids = ProducerIds::new(Arc::clone(&args.metadata));
         let tools =
@@ -124,6 +125,11 @@ impl Broker {
     }
 
     fn start_background(self: &Arc<Self>) {
+        // Before housekeeping removes the `-delete` directories that reveal stale entries.
+        self.partitions
+            .directories()
+            .iter()
+            .for_each(|directory| self.purge_checkpoints(directory));
         self.start_housekeeping();
         self.start_recovery();
         self.load_shards_of::<Groups>();
@@ -168,6 +174,7 @@ fn new_registry(
         settings: Arc::clone(&args.settings),
         in_force: Arc::clone(in_force),
         budget: Arc::clone(&args.budget),
+        health: Arc::clone(&args.health),
     })
 }
 

@@ -15,18 +15,20 @@
 
 mod failing;
 mod rest;
+mod syncing;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::agenda::Job;
 use super::cleaning::CleaningState;
 use super::data_directory::DataDirectory;
 use super::fetch::{FetchInterests, Gain};
+use super::open_logs::{ListKey, WRITER_DESCRIPTORS};
 use super::sync::SyncLane;
 use super::sync_wait::SyncWait;
 use super::topic_partitions::{Slot, TopicPartitions};
@@ -38,8 +40,8 @@ use crate::log::{
     SyncWork, build_marker,
 };
 use crate::types::{
-    DirectoryId, LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, ProducerIdAndEpoch,
-    Timestamp, TopicPartition, TransactionVersion,
+    LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, ProducerIdAndEpoch, Timestamp,
+    TopicPartition, TransactionVersion,
 };
 
 /// Larger batches are appended on the blocking pool: writing them takes a good part of a millisecond even when all goes well.
@@ -48,6 +50,7 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 /// One open partition.
 #[derive(Debug)]
 pub struct Partition {
+    this: Weak<Partition>,
     topic: Arc<TopicPartitions>,
     slot: Arc<Slot>,
     /// Another one once it has moved, which happens under the appender's lock.
@@ -65,6 +68,9 @@ pub struct Partition {
     sync_lane: SyncLane,
     /// Listed in the directory's sync queue; one partition is there once.
     queued: AtomicBool,
+    /// How often the current sync was deferred for lack of descriptors or disk space.
+    sync_retries: AtomicU32,
+    open_logs_key: ListKey,
     retired: AtomicBool,
     /// Its files cannot be written to, though others on that disk can.
     broken: AtomicBool,
@@ -171,7 +177,8 @@ impl Partition {
         let stable = view.first_open.unwrap_or(end);
         let is_internal = is_internal(topic.name.as_str());
         let sync_lane = if is_internal { SyncLane::Coordinators } else { SyncLane::Clients };
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             topic,
             slot,
             directory: ArcSwap::new(directory),
@@ -192,6 +199,8 @@ impl Partition {
             last_stable_offset: AtomicI64::new(stable.get()),
             sync_lane,
             queued: AtomicBool::new(false),
+            sync_retries: AtomicU32::new(0),
+            open_logs_key: ListKey::default(),
             retired: AtomicBool::new(false),
             was_read: AtomicBool::new(false),
             broken: AtomicBool::new(false),
@@ -281,7 +290,11 @@ impl Partition {
         // The order opposite to that of publishing: neither end is beyond what the next one covers.
         let last_stable_offset = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark();
-        Ends { high_watermark, last_stable_offset, view: self.view.load_full() }
+        let view = self.view.load_full();
+        debug_assert!(last_stable_offset <= high_watermark && high_watermark <= view.log_end);
+        // The log start may have been raised since they were loaded, and they with it.
+        let high_watermark = high_watermark.max(view.log_start);
+        Ends { high_watermark, last_stable_offset: last_stable_offset.max(view.log_start), view }
     }
 
     /// True once its topic was deleted or the broker closed it.
@@ -324,6 +337,10 @@ impl Partition {
         let durability = self.topic.policy().settings.durability;
         let mut appender = self.appender.lock();
         self.check_open()?;
+        if self.sync_is_stalled() {
+            let cause = io::Error::other("its last sync found no descriptor or disk space");
+            return Err(AppendError::NoRoom(cause).into());
+        }
         let epoch = self.leader_epoch();
         let active_base = appender.log.active_base();
         let appended = match appender.log.append(batch, epoch, now) {
@@ -337,7 +354,9 @@ impl Partition {
         }
         let first_unsynced = appender.appended_bytes == appender.sync_taken_bytes;
         appender.appended_bytes += batch.bytes.len() as u64;
-        appender.rests = false;
+        if std::mem::take(&mut appender.rests) {
+            self.hold_descriptors(WRITER_DESCRIPTORS);
+        }
         self.publish(&appender);
         if durability != Durability::Fsync {
             let visible = self.visible_at(&mut appender, appended.end_offset);
@@ -462,43 +481,6 @@ impl Partition {
         }
     }
 
-    /// Takes what must be synced; `None` if the disk has everything. For the sync thread of the directory `of`; a partition that
-    /// has left it is listed with the other one.
-    pub fn take_sync(self: &Arc<Self>, of: DirectoryId) -> Option<TakenSync> {
-        // Before the lock: an append after this store lists the partition again, one before it is covered by this work.
-        self.queued.store(false, Ordering::Release);
-        let mut appender = self.appender.lock();
-        let directory = self.directory.load_full();
-        if directory.id() != of {
-            drop(appender);
-            self.queue_sync();
-            return None;
-        }
-        let work = appender.log.take_sync_work();
-        let appended_bytes = appender.appended_bytes;
-        appender.sync_taken_bytes = appended_bytes;
-        if work.is_none() {
-            let end = appender.log.recovery_point();
-            let visible = self.visible_at(&mut appender, end);
-            drop(appender);
-            self.raise_synced_end(end, visible, appended_bytes);
-        }
-        work.map(|work| TakenSync { work, directory, appended_bytes })
-    }
-
-    /// Everything of `taken` is on disk: raises the ends, lets replies and fetches go.
-    pub fn synced(self: &Arc<Self>, taken: &TakenSync) {
-        let end = taken.work.end;
-        let mut appender = self.appender.lock();
-        appender.log.synced(&taken.work);
-        let visible = self.visible_at(&mut appender, end);
-        if std::mem::take(&mut appender.retention_waits) {
-            self.directory().plan(Job::RetentionOf(Arc::downgrade(self)));
-        }
-        drop(appender);
-        self.raise_synced_end(end, visible, taken.appended_bytes);
-    }
-
     /// A duplicate is answered as the original was, so its answer waits for the original's sync.
     fn need_for_duplicate(&self, durability: Durability, appended: &Appended) -> SyncNeed {
         let durable = self.synced_end() >= appended.end_offset;
@@ -539,11 +521,31 @@ impl Partition {
         }
     }
 
-    /// What consumers see once the high watermark has reached `end`.
+    /// What consumers see once the high watermark has reached `end`. Every offset that is published
+    /// comes from here, so this is where the partition's invariants are asserted.
     fn visible_at(&self, appender: &mut Appender, end: Offset) -> Visible {
+        let stable_before = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark().max(end);
         let unstable = appender.log.first_unstable(high_watermark);
         let last_stable_offset = unstable.map_or(high_watermark, |at| at.min(high_watermark));
+        let (view, recovery_point) = (appender.log.view(), appender.log.recovery_point());
+        // `advance` and `raise_synced_end` only raise; the log must not fall behind them either.
+        let visible = [view.log_start.max(stable_before), last_stable_offset, high_watermark];
+        assert!(
+            visible.is_sorted() && high_watermark <= view.log_end,
+            "{}: log start {}, last stable offset {stable_before} -> {last_stable_offset}, high \
+             watermark {high_watermark} and log end {} are out of order",
+            self.name(),
+            view.log_start,
+            view.log_end,
+        );
+        assert!(
+            self.synced_end() <= recovery_point && recovery_point <= view.log_end,
+            "{}: synced end {}, recovery point {recovery_point} and log end {} are out of order",
+            self.name(),
+            self.synced_end(),
+            view.log_end,
+        );
         Visible { high_watermark, last_stable_offset }
     }
 

@@ -283,6 +283,7 @@ fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> A
         Lookup::Closed(closed) => closed.open()?,
         Lookup::Unknown => return Err(ProduceError::UnknownPartition),
     };
+    partition.wait_for_descriptors();
     let policy = partition.topic().policy();
     let rules = rules(&policy.rules, request);
     append(&partition, check_batch(&batch.records, &rules, now), batch.admission, now)

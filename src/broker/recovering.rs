@@ -74,6 +74,8 @@ impl Recovering {
             match closed.open() {
                 Ok(_) | Err(OpenPartitionError::Removed) => {}
                 Err(OpenPartitionError::Stopped) => return,
+                // Reported when it was found to be missing.
+                Err(_) if closed.is_missing() => _ = self.failed.fetch_add(1, Ordering::Relaxed),
                 Err(error) => {
                     self.failed.fetch_add(1, Ordering::Relaxed);
                     tracing::error!(partition = %closed.name(), %error, "recovery failed");

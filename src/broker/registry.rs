@@ -5,6 +5,7 @@
 
 mod closed_cleaning;
 mod closed_retention;
+mod missing;
 mod open;
 mod placement;
 mod remove;
@@ -16,8 +17,12 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
+pub(crate) use self::missing::MissingLog;
+pub(super) use self::missing::topic_id_in;
 pub use self::open::OpenPartitionError;
+use self::open::Refusal;
 pub use self::placement::{FailedDirectory, Placement};
+pub(super) use self::remove::remove_deleted_directory;
 pub use self::unwritten::Readable;
 use super::agenda::Agenda;
 use super::data_directory::DataDirectory;
@@ -28,7 +33,8 @@ use crate::config::{BrokerSettings, CleanerSettings, TopicSettings};
 use crate::env::ByteBudget;
 use crate::log::TailPool;
 use crate::metadata::{ConfigResource, Image, MetadataStore, Topic};
-use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use crate::observe::Health;
+use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPartition, Uuid};
 
 /// All partitions of this node.
 #[derive(Debug)]
@@ -41,6 +47,7 @@ pub struct PartitionRegistry {
     settings: Arc<BrokerSettings>,
     in_force: Arc<SettingsInForce>,
     budget: Arc<ByteBudget>,
+    health: Arc<Health>,
     /// When to look next at logs that are not open, for retention. Emptied when settings may have changed.
     retention_looks: Mutex<HashMap<TopicPartition, Timestamp>>,
     /// Logs that are not open and that the cleaner needs not look at. Emptied when settings may have changed.
@@ -66,6 +73,8 @@ pub struct NewRegistry {
     pub in_force: Arc<SettingsInForce>,
     /// The one budget of bytes.
     pub budget: Arc<ByteBudget>,
+    /// Where offline partitions are reported.
+    pub health: Arc<Health>,
 }
 
 /// A partition that the image knows.
@@ -86,6 +95,15 @@ pub struct ClosedPartition {
     topic: Arc<TopicPartitions>,
     slot: Arc<Slot>,
     leader_epoch: LeaderEpoch,
+    /// Why this request may not use the log, whatever state it is in.
+    refusal: Option<Refusal>,
+}
+
+impl Lookup {
+    /// True if this node does not lead the partition: NOT_LEADER_OR_FOLLOWER.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        matches!(self, Self::Closed(closed) if closed.lacks_leader())
+    }
 }
 
 impl PartitionRegistry {
@@ -100,6 +118,7 @@ impl PartitionRegistry {
             settings: args.settings,
             in_force: args.in_force,
             budget: args.budget,
+            health: args.health,
             retention_looks: Mutex::default(),
             cleaning_looks: Mutex::default(),
             closed: RwLock::new(false),
@@ -131,11 +150,29 @@ impl PartitionRegistry {
         self.tail_pool.held_bytes()
     }
 
-    /// Finds a partition of a topic that the caller found in an image.
+    /// Finds a partition of a topic that the caller found in an image. One that this node does not
+    /// lead is [`Lookup::Closed`] and cannot be opened.
     pub fn find(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {
+        let is_led = topic.partition(index).is_some_and(|it| it.leader == self.settings.node_id);
+        self.lookup(topic, index, (!is_led).then_some(Refusal::NotLeader))
+    }
+
+    /// As [`Self::find`] whoever leads the partition, for recovery and retention.
+    pub(super) fn find_replica(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {
+        self.lookup(topic, index, None)
+    }
+
+    fn lookup(
+        self: &Arc<Self>,
+        topic: &Topic,
+        index: PartitionIndex,
+        refusal: Option<Refusal>,
+    ) -> Lookup {
         let Some(state) = topic.partition(index) else { return Lookup::Unknown };
         let Some(partitions) = self.partitions_of(topic) else { return Lookup::Unknown };
-        if let Some(partition) = partitions.open_partition(index) {
+        if refusal.is_none()
+            && let Some(partition) = partitions.open_partition(index)
+        {
             return Lookup::Open(partition);
         }
         if partitions.slot(index).is_none() {
@@ -147,6 +184,7 @@ impl PartitionRegistry {
                 topic: partitions,
                 slot,
                 leader_epoch: state.leader_epoch,
+                refusal,
             }),
             None => Lookup::Unknown,
         }
@@ -168,7 +206,7 @@ impl PartitionRegistry {
     pub fn unopened(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> Vec<ClosedPartition> {
         let image = self.metadata.image();
         let closed = |name: &TopicPartition| match self
-            .find(image.topic(name.topic.as_str())?, name.partition)
+            .find_replica(image.topic(name.topic.as_str())?, name.partition)
         {
             Lookup::Closed(closed) => Some(closed),
             Lookup::Open(_) | Lookup::Unknown => None,
@@ -204,16 +242,37 @@ impl PartitionRegistry {
                 None => self.remove(&partitions),
             }
         }
-        for (name, directory) in self.placement.all_found() {
-            if image.topic(name.topic.as_str()).is_none() {
-                self.placement.forget(&name);
-                self.set_aside(
-                    &name,
-                    &directory,
-                    self.settings.topic_defaults.file_delete_delay_ms,
-                );
+        let mut deleted: Vec<_> = self.placement.all_found().into_iter().map(|it| it.0).collect();
+        deleted.retain(|name| image.topic(name.topic.as_str()).is_none());
+        // Their ids are no longer known; no topic has this one.
+        self.remove_unused(Uuid::ZERO, deleted);
+    }
+
+    /// As [`Self::apply_image`], for these topics only. Blocks.
+    pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
+        let Some(_in_use) = self.enter() else { return };
+        let image = self.metadata.image();
+        for topic in topics {
+            let indexes = (0..).map(PartitionIndex::new).take(topic.partitions.len());
+            let names =
+                indexes.map(|partition| TopicPartition { topic: topic.name.clone(), partition });
+            let in_use = self.topics.read().get(&topic.id).cloned();
+            match (image.topic_by_id(topic.id), in_use) {
+                (Some(topic), Some(partitions)) => {
+                    self.refresh(&image, topic, &partitions);
+                    names.for_each(|name| self.forget_checks(&name));
+                }
+                (Some(_), None) => {}
+                (None, Some(partitions)) => self.remove(&partitions),
+                (None, None) => self.remove_unused(topic.id, names.collect()),
             }
         }
+    }
+
+    /// Has retention and the cleaner check an unopened log again.
+    fn forget_checks(&self, name: &TopicPartition) {
+        self.retention_looks.lock().remove(name);
+        self.cleaning_looks.lock().remove(name);
     }
 
     /// Settings of the cleaner, as they are now.

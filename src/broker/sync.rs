@@ -5,12 +5,14 @@
 //! batching window: one record in flight costs one `fdatasync` and two wake-ups, a thousand cost the same.
 //!
 //! A failed sync is final: the kernel may have dropped the pages, so a second try could succeed without the data. The
-//! directory goes offline and every waiter is let go to find that out.
+//! directory goes offline and every waiter is let go to find that out. The exception is a directory that
+//! cannot be synced for lack of a descriptor or disk space: that drops no pages, so it is retried.
 
 mod group;
 
+use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -36,6 +38,9 @@ pub enum SyncLane {
 const CLIENTS_PARALLEL_MAX: usize = 16;
 /// Coordinators get few, so that the commits that clients wait for come in between.
 const COORDINATORS_PARALLEL_MAX: usize = 4;
+
+/// Pause between retries of a deferred sync; the first retry follows at once.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The queues of a log directory.
 #[derive(Debug)]
@@ -157,8 +162,21 @@ impl SyncQueue {
             let began = env.clock.monotonic();
             sync_group(&mut pool, self.of, &group, metrics);
             metrics.sync_seconds.observe(env.clock.monotonic().saturating_sub(began));
+            let (deferred, is_first_retry) = free_descriptors(&group);
             group.clear();
+            if !deferred.is_empty() && self.pause_before_retry(is_first_retry) {
+                deferred.iter().filter_map(Weak::upgrade).for_each(|it| it.queue_sync());
+            }
         }
+    }
+
+    /// False if the queue is closing: closing a log syncs what is left.
+    fn pause_before_retry(&self, is_first_retry: bool) -> bool {
+        let mut state = self.state.lock();
+        if !is_first_retry {
+            self.pushed.wait_while_for(&mut state, |state| !state.closing, RETRY_PAUSE);
+        }
+        !state.closing
     }
 
     /// Swaps the queue for the empty `group`; false once the queue is closed and empty.
@@ -179,29 +197,58 @@ impl SyncQueue {
     }
 }
 
+/// Closes logs that were waiting for this sync, and all idle ones if a sync was deferred. Returns
+/// the partitions to retry, and whether this is the first retry of each.
+fn free_descriptors(group: &[Arc<Partition>]) -> (Vec<Weak<Partition>>, bool) {
+    let deferred = || group.iter().filter(|partition| partition.sync_retries() > 0);
+    match (deferred().next(), group.first()) {
+        (Some(partition), _) => partition.directory().open_logs().close_idle(),
+        (None, Some(partition)) => partition.directory().open_logs().trim(),
+        (None, None) => {}
+    }
+    let is_first_retry = deferred().all(|partition| partition.sync_retries() == 1);
+    (deferred().map(Arc::downgrade).collect(), is_first_retry)
+}
+
 fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], metrics: &Metrics) {
     let is_offline = |directory: &DataDirectory| directory.id() == of && directory.is_offline();
     if group.iter().any(|partition| is_offline(&partition.directory())) {
         group.iter().for_each(|partition| partition.abandon());
         return;
     }
-    let taken: Vec<(&Arc<Partition>, TakenSync)> =
+    let mut taken: Vec<(&Arc<Partition>, TakenSync)> =
         group.iter().filter_map(|partition| Some((partition, partition.take_sync(of)?))).collect();
+    let Some((_, first)) = taken.first_mut() else { return };
+    // No record of a new log is acknowledged before the manifest lists that log.
+    let directory = Arc::clone(&first.directory);
+    let manifest = directory.manifest().unsynced();
+    first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
     let mut failed = pool.sync_all(taken.iter().map(|(_, taken)| &taken.work));
     failed.retain(|failed| !is_gone(&taken[failed.work], &failed.error));
+    let deferred: BTreeSet<usize> =
+        failed.extract_if(.., |failed| failed.is_retriable).map(|failed| failed.work).collect();
+    if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
+        directory.manifest().mark_synced(&appends);
+    }
     // Those whose names are to blame have failed alone.
     let alone = failed.extract_if(.., |failed| is_of_a_name(&failed.error));
-    alone.for_each(|SyncFailed { work, error }| taken[work].0.fail("syncing", &error));
-    if let Some(SyncFailed { work, error }) = failed.first() {
+    alone.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
+    if let Some(SyncFailed { work, error, .. }) = failed.first() {
         metrics.sync_failures.increment();
         let (partition, taken) = &taken[*work];
         taken.directory.fail(&format!("syncing {} failed: {error}", partition.name()));
         group.iter().for_each(|partition| partition.abandon());
         return;
     }
-    for (partition, taken) in &taken {
-        // It failed alone, or its directory went offline meanwhile: nobody else lets go who waits for this sync.
-        if partition.is_offline() { partition.abandon() } else { partition.synced(taken) }
+    for (work, (partition, taken)) in taken.iter().enumerate() {
+        if partition.is_offline() {
+            // It failed alone, or its directory went offline meanwhile: nobody else lets go who waits for this sync.
+            partition.abandon();
+        } else if deferred.contains(&work) {
+            partition.defer_sync(taken);
+        } else {
+            partition.synced(taken);
+        }
     }
 }
 

@@ -3,7 +3,9 @@
 //! A partition costs one slot until it is first used; opening its log happens on the blocking pool, under the slot's own lock, so
 //! that two requests do not open it twice. Lookups of open partitions take no lock but a shared one.
 
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::{Mutex, RwLock};
@@ -54,6 +56,8 @@ pub struct Slot {
     state: Mutex<SlotState>,
     /// Outlives the opening: who waits for the first record is woken by it.
     fetch_interests: FetchInterests,
+    /// The last attempt to open the log found its files missing.
+    pub(super) is_missing: AtomicBool,
 }
 
 /// What the slot's lock guards: held while the log is opened.
@@ -65,6 +69,12 @@ pub struct SlotState {
     pub removed: bool,
     /// It was said that the log cannot be opened.
     pub told_of_failure: bool,
+    /// The log is being created in `directory`, and the last attempt failed.
+    pub(super) is_being_created: bool,
+    /// The damaged file and what is wrong with it; the log is not scanned again before a restart.
+    pub(super) damage: Option<(PathBuf, String)>,
+    /// Another attempt to open the log is scheduled.
+    pub(super) reopen_is_planned: bool,
 }
 
 impl TopicPartitions {
@@ -130,7 +140,8 @@ impl Slot {
     fn new(index: PartitionIndex, directory: Option<Arc<DataDirectory>>) -> Self {
         let state = Mutex::new(SlotState { directory, ..SlotState::default() });
         let fetch_interests = FetchInterests::default();
-        Self { index, open: ArcSwapOption::empty(), state, fetch_interests }
+        let is_missing = AtomicBool::new(false);
+        Self { index, open: ArcSwapOption::empty(), state, fetch_interests, is_missing }
     }
 
     /// The partition if it is open.

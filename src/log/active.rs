@@ -141,6 +141,11 @@ impl ActiveSegment {
         !self.created
     }
 
+    /// The empty `.log` was created together with the partition's directory.
+    pub(super) fn mark_created(&mut self) {
+        self.created = true;
+    }
+
     /// True if the files are not complete: see [`ActiveSegment::finish`].
     pub(super) fn is_dirty(&self) -> bool {
         self.dirty

@@ -19,7 +19,7 @@ use super::snapshots;
 use super::tail::TailWriter;
 use super::unseen::Unseen;
 use super::view::LogView;
-use crate::config::{Durability, TopicSettings};
+use crate::config::TopicSettings;
 use crate::env::{Env, File, FileSystem};
 use crate::types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
@@ -257,8 +257,7 @@ impl Log {
         self.view.close_files();
         // Before that a sync must see the descriptor that was written through; nobody waits for one where the system is left to
         // write when it likes.
-        let is_settled =
-            self.recovery_point == self.log_end || self.settings.durability == Durability::Os;
+        let is_settled = self.may_close_files();
         if is_settled && let Err(error) = self.active.rest() {
             tracing::warn!(directory = %self.directory.display(), %error, "reserved room is kept");
         }

@@ -109,8 +109,8 @@ pub enum OpenError {
 }
 
 impl Log {
-    /// Opens the log in a directory, recovering it as `args.start` says. Blocks. A new log gets its directory here, its
-    /// first file at the first append.
+    /// Opens the log in a directory, recovering it as `args.start` says. Blocks. A new log gets its directory and an
+    /// empty first segment here.
     pub fn open(args: OpenLog) -> Result<Self, OpenError> {
         Self::open_watched(args, &Unwatched)
     }

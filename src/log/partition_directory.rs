@@ -14,6 +14,7 @@ use super::format::leader_epochs::{self, EpochStart};
 use super::format::partition_metadata;
 use super::log::Log;
 use super::open::{OpenError, OpenLog};
+use super::segment::{FileKind, file_name};
 use super::sweep::base_of;
 use crate::env::{DirEntry, EntryKind, FileSystem, OpenMode, is_no_room};
 use crate::storage::{DirectoryName, deleted_name};
@@ -115,8 +116,45 @@ fn fill(files: &dyn FileSystem, making: &Path, args: &OpenLog) -> io::Result<()>
         Ok(file)
     };
     let written = contents.iter().map(write).collect::<io::Result<Vec<_>>>()?;
+    // As in Kafka a log always has a segment, so a directory without one has been emptied.
+    create_empty_segment(files, making, args.log_start)?;
     written.iter().try_for_each(|file| file.sync())?;
     files.sync_dir(making)
+}
+
+/// Creates the `.log` file of a segment; the caller syncs the directory.
+pub(crate) fn create_empty_segment(
+    files: &dyn FileSystem,
+    directory: &Path,
+    base: Offset,
+) -> io::Result<()> {
+    files.open(&directory.join(file_name(base, FileKind::Log)), OpenMode::CreateOrKeep).map(drop)
+}
+
+/// Base offset and path of each `.log` file in a partition directory, in order. Blocks.
+pub(crate) fn segment_bases(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> io::Result<Vec<(Offset, PathBuf)>> {
+    let segment = |entry: DirEntry| {
+        let is_log = |base: &Offset| entry.name == file_name(*base, FileKind::Log);
+        Some((base_of(&entry.name).filter(is_log)?, directory.join(&entry.name)))
+    };
+    let mut segments: Vec<_> = files.list(directory)?.into_iter().filter_map(segment).collect();
+    segments.sort_unstable();
+    Ok(segments)
+}
+
+/// Removes the files of a log and nothing else. `partition.metadata` goes last, so that the
+/// remains of an interrupted removal are not taken for the log of another topic. Blocks.
+pub(crate) fn remove_log_files(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
+    for entry in files.list(directory)? {
+        if base_of(&entry.name).is_some() || entry.name == LEADER_EPOCHS {
+            files.remove_if_there(&directory.join(entry.name))?;
+        }
+    }
+    files.sync_dir(directory)?;
+    files.remove_if_there(&directory.join(PARTITION_METADATA))
 }
 
 fn name_while_made(directory: &Path, id: Uuid) -> PathBuf {

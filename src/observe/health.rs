@@ -112,6 +112,13 @@ impl Health {
         self.0.lock().problems.remove(&subject.to_string());
     }
 
+    /// Drops everything recorded about `subject`, which was deleted.
+    pub(crate) fn forget(&self, subject: impl ToString) {
+        let (mut state, subject) = (self.0.lock(), subject.to_string());
+        state.problems.remove(&subject);
+        state.notes.remove(&subject);
+    }
+
     /// Records something about `subject` that needs no action, such as a rebuilt index.
     pub(crate) fn note(&self, subject: impl ToString, text: impl ToString) {
         let notes = &mut self.0.lock().notes;

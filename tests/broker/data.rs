@@ -300,7 +300,9 @@ async fn a_failed_sync_is_final() {
 async fn a_directory_that_fails_during_a_sync_holds_up_nobody_who_waits_for_it() {
     let node = Node::new();
     let life = node.start();
-    life.create("t", 1, &[]);
+    life.create("t", 1, &[("internal.segment.bytes", "100")]);
+    // The next batch begins a segment, whose name must be synced.
+    life.send_value("t", "first").await;
     let directory = Arc::clone(&life.broker.partitions.directories()[0]);
     node.faults.before_directory_sync("t-0", move || directory.fail("a write elsewhere failed"));
     let record = value("lost");
@@ -629,6 +631,12 @@ async fn the_directory_of_an_older_topic_of_the_name_is_not_served() {
     // Of a topic that the metadata log has never heard of, or has lost.
     let named = "version: 0\ntopic_id: Z29sZGVuLWNsdXN0ZXItMQ";
     std::fs::write(node.path().join("t-0/partition.metadata"), named).unwrap();
+    let life = node.start();
+    let read = life.read("t", 0, 0).await;
+    assert_eq!(read.unwrap_err(), FetchError::Storage, "it has replaced a log of this topic");
+    life.stop().await;
+    // Now nothing says that the current topic ever had a log.
+    std::fs::remove_file(node.path().join("highwater-partition-manifest")).unwrap();
     let life = node.start();
     assert_eq!(life.values("t", 0, 0).await, []);
     let strays = node.names("t-0.").into_iter().filter(|name| name.ends_with("-stray"));

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use highwater::broker::{
-    Acks, DeleteRecords, DeleteRecordsError, FetchError, OffsetQuery, TRANSACTION_STATE,
+    Acks, DeleteRecords, DeleteRecordsError, FetchError, Lookup, OffsetQuery, TRANSACTION_STATE,
 };
 use highwater::env::{Clock, ManualClock};
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
@@ -319,5 +319,23 @@ async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
     removing.await.unwrap();
     send_at(&life, 0, clock.wall().get()).await;
     release.send(()).expect("it was acknowledged while the removal lasted");
+    life.stop().await;
+}
+
+/// Copying a directory gives every file the current time.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unopened_log_expires_by_its_record_timestamps_not_by_the_age_of_its_files() {
+    let (node, clock) = Node::in_frozen_time();
+    let life = node.start();
+    life.create("t", 2, &[("retention.ms", "3600000")]);
+    send_at(&life, 0, clock.wall().get() - 7_200_000).await;
+    send_at(&life, 1, clock.wall().get()).await;
+    life.stop().await;
+    let life = node.start();
+    clock.advance_ms(PASS_MS);
+    life.broker.run_due_jobs();
+    assert!(matches!(life.find("t", 0), Lookup::Open(_)), "opened by retention");
+    assert!(matches!(life.find("t", 1), Lookup::Closed(_)), "nothing in it has expired");
+    passes_until(&life, &clock, "t", 1).await;
     life.stop().await;
 }

@@ -13,7 +13,7 @@ use super::support::batches::{Sender, batch};
 use super::support::broker::{Life, NODE, Node};
 use super::support::data_directories::DataDirectories;
 use super::support::faulty_files::Faults;
-use super::support::simulated_disk::SimulatedDisk;
+use super::support::simulated_disk::{Fault, SimulatedDisk, Touch};
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
 /// States that a cut may have left, for each of them.
@@ -146,6 +146,38 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
             let place: &Path = &check(&node, &told, &when).await;
             *places.entry(place == to).or_default() += 1;
             panics.assert_quiet(&when);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lack_of_descriptors_or_space_at_any_step_of_a_move_takes_nothing_offline() {
+    let panics = panics::watch();
+    for (what, errno, lasting) in
+        [(Touch::Open, libc::EMFILE, true), (Touch::Change, libc::ENOSPC, false)]
+    {
+        for step in 0.. {
+            let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
+            let node = Node { directories: DataDirectories::several(2), ..Node::on(&disk, &clock) };
+            let life = node.start();
+            life.create("t", 1, &[]);
+            let mut told = BTreeMap::new();
+            send(&life, &disk, 0, &mut told).await;
+            let (after, when) = (step, format!("error {errno} at step {step}"));
+            disk.break_at(Some(Fault { what, after, lasting, errno }));
+            _ = life.broker.move_partition(&name(), &node.paths()[1].to_string_lossy());
+            move_ended(&life).await;
+            let was_hit = disk.count(what) > after;
+            disk.break_at(None);
+            assert!(!life.is_offline(), "{when}");
+            send(&life, &disk, 1, &mut told).await;
+            life.crash().await;
+            check(&node, &told, &when).await;
+            panics.assert_quiet(&when);
+            if !was_hit {
+                assert!(step > 20, "{step}");
+                break;
+            }
         }
     }
 }

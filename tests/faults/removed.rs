@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use highwater::broker::{Acks, PartitionAppendError, ProduceError};
+use highwater::broker::{Acks, FetchError, PartitionAppendError, ProduceError};
 use highwater::env::ManualClock;
+use highwater::observe::Phase;
 
 use super::panics;
 use super::support::batches::batch;
@@ -50,14 +51,17 @@ async fn a_partition_whose_directory_is_removed_takes_no_more_records_and_others
     looks_until_refused(&life, &clock, "t").await;
     assert!(!life.is_offline() && !life.shutdown.is_requested());
     assert!(!is_refused(&life, "other").await);
+    life.broker.health.enter(Phase::Ready);
+    assert!(life.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
     let latest = life.list("t", highwater::broker::OffsetQuery::Latest).finish().await;
     assert_eq!(latest.len(), 1, "nobody waits for ever");
     life.stop().await;
     assert!(node.names(".kafka_cleanshutdown").is_empty(), "the stop was not clean");
 
     let life = node.start();
-    assert_eq!(life.values("t", 0, 0).await, [], "what was removed is gone");
-    assert!(!is_refused(&life, "t").await && !life.values("other", 0, 0).await.is_empty());
+    assert_eq!(life.read("t", 0, 0).await.unwrap_err(), FetchError::Storage, "not served empty");
+    assert!(!life.values("other", 0, 0).await.is_empty());
+    life.delete("t");
     life.stop().await;
     panics.assert_quiet("a directory was removed");
 }

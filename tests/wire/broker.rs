@@ -12,7 +12,7 @@ use crate::data_directories::DataDirectories;
 /// A running broker; its directory goes away with it.
 pub(crate) struct TestBroker {
     pub(crate) address: SocketAddr,
-    running: Running,
+    pub(crate) running: Running,
     /// Looked at strictly in the end.
     directory: DataDirectories,
 }

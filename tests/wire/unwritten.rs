@@ -1,6 +1,12 @@
 //! Partitions that nobody has written to: whoever reads them finds an empty log, and no directory is made for that.
 
 use highwater::config::BrokerSettings;
+use highwater::metadata::NewTopic;
+use highwater::types::{BrokerId, TopicName};
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -9,13 +15,15 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use kafka_protocol::messages::{
-    DeleteTopicsRequest, DeleteTopicsResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetFetchRequest,
-    OffsetFetchResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    DescribeProducersRequest, DescribeProducersResponse, FetchRequest, FetchResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, ListOffsetsRequest, ListOffsetsResponse,
+    OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::calls::{FETCH, LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH, Session, call};
+use crate::calls::{DELETE_RECORDS, FETCH, LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH, Session, call};
 use crate::operator;
 use crate::peer::Peer;
 use crate::pipelining::topic_name;
@@ -189,5 +197,38 @@ async fn a_fetch_that_waits_for_the_first_record_is_told_of_the_deletion() {
     let deleted: DeleteTopicsResponse = session.call(DELETE_TOPICS, 5, &delete).await;
     assert_eq!(deleted.responses[0].error_code, 0);
     assert_eq!(waiting.await.unwrap().error_code, UNKNOWN_TOPIC_OR_PARTITION);
+    session.broker.stop().await;
+}
+
+/// As after the takeover of one node of a cluster: the only replica is on another node.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_without_a_leader_is_not_served_as_empty() {
+    const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+    const DESCRIBE_PRODUCERS: i16 = 61;
+    let mut session = Session::start().await;
+    let name = TopicName::new("t").unwrap();
+    let topic = NewTopic { name, partitions: vec![vec![BrokerId::new(77)]], configs: [].into() };
+    session.broker.running.broker().metadata.create_topics(vec![topic]).remove(0).unwrap();
+    let read = fetched(session.call(FETCH, 12, &fetch("t", FetchPartition::default())).await);
+    let partitions = vec![DeleteRecordsPartition::default()];
+    let topic =
+        DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(partitions);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
+    let deleted: DeleteRecordsResponse = session.call(DELETE_RECORDS, 2, &request).await;
+    let topic = TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
+    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+    let described: DescribeProducersResponse = session.call(DESCRIBE_PRODUCERS, 0, &request).await;
+    let codes = [
+        session.produce("t", 0, batch(&[b"value"])).await.error_code,
+        read.error_code,
+        list(&mut session, "t", -1).await.0,
+        end_of_epoch(&mut session, "t", 0).await.0,
+        deleted.topics[0].partitions[0].error_code,
+        described.topics[0].partitions[0].error_code,
+    ];
+    assert_eq!(codes, [NOT_LEADER_OR_FOLLOWER; 6]);
+    assert_eq!(session.broker.partition_directories(), [""; 0]);
+    let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("t")]);
+    let _: DeleteTopicsResponse = session.call(DELETE_TOPICS, 5, &delete).await;
     session.broker.stop().await;
 }

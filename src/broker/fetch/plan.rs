@@ -27,6 +27,11 @@ pub enum FetchError {
     Storage,
 }
 
+impl FetchError {
+    /// NOT_LEADER_OR_FOLLOWER for a partition that this node does not lead.
+    pub(crate) const NOT_LEADER: Self = Self::UnknownReplica;
+}
+
 /// Who a fetch says it is from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {

@@ -127,6 +127,7 @@ fn read_partition(
     match (readable, depth) {
         (Readable::Open(partition), _) => read_open(&partition, request, asked, allowance, depth),
         (Readable::Unwritten(epoch), _) => Ok(read_unwritten(request, asked, epoch)),
+        (Readable::OnDisk, _) if asked.partition.lacks_leader() => Ok(Err(FetchError::NOT_LEADER)),
         (Readable::OnDisk, Depth::Memory | Depth::Cached) => Err(NeedsFiles),
         // It was tried to open it just before.
         (Readable::OnDisk, Depth::Files) => Ok(Err(FetchError::Storage)),
@@ -262,6 +263,7 @@ pub(in crate::broker) fn read_failed(partition: &Partition, error: ReadError) ->
         // Deleting the topic moved its files under the reader.
         ReadError::Io(_) if partition.is_retired() => FetchError::UnknownPartition,
         ReadError::Io(error) => {
+            partition.free_descriptors_after(&error);
             tracing::error!(partition = %partition.name(), %error, "reading a log failed");
             FetchError::Storage
         }

@@ -200,6 +200,14 @@ impl Moves {
         self.tools.metrics.moves_running.set(self.count());
     }
 
+    /// Calls off the moves of deleted topics. Blocks.
+    pub(super) fn call_off_deleted(&self) {
+        let image = self.tools.metadata.image();
+        for job in self.all().iter().filter(|job| image.topic_by_id(job.topic).is_none()) {
+            self.call_off(&job.name);
+        }
+    }
+
     /// Ends the threads; unfinished moves stay on disk as they are. Blocks.
     pub fn close(&self) {
         let mut state = self.state.lock();

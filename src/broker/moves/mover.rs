@@ -2,7 +2,7 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Move, Moves};
@@ -11,7 +11,7 @@ use crate::broker::checkpoints::CHECKPOINTS;
 use crate::broker::data_directory::{DataDirectory, Incoming};
 use crate::broker::partition::{Appender, Partition};
 use crate::broker::registry::{Lookup, PartitionRegistry};
-use crate::env::{Env, Shutdown};
+use crate::env::{Env, Shutdown, is_no_room};
 use crate::log::compaction::{Pace, Stop};
 use crate::log::moving::{CopyError, LogCopy};
 use crate::metadata::{DirectoryAssignment, MetadataStore};
@@ -23,6 +23,9 @@ const LAST_BYTES_MAX: u64 = 1 << 20;
 
 /// Passes that may begin anew because segments went away under them. More than that, and a file of the log is missing.
 const CHANGES_MAX: usize = 100;
+
+/// Attempts at a copy that fails for lack of descriptors.
+const ATTEMPTS_MAX: usize = 3;
 
 /// What all moves use.
 #[derive(Debug)]
@@ -82,8 +85,12 @@ impl Pace for MovePace<'_> {
 impl Moves {
     /// Makes a move, or leaves everything as it was.
     pub(super) fn make(&self, job: &Move) {
-        let made = catch_unwind(AssertUnwindSafe(|| self.copy_and_switch(job)));
-        job.to.forget_incoming(&job.name);
+        let made = catch_unwind(AssertUnwindSafe(|| self.copy_with_retries(job)));
+        // A later move under the same name may have announced its own copy by now.
+        if self.of(&job.name).is_none_or(|it| it.future == job.future || it.to.id() != job.to.id())
+        {
+            job.to.forget_incoming(&job.name);
+        }
         let (name, to) = (&job.name, job.to.path().display());
         match made {
             Ok(Ok(())) => {
@@ -126,7 +133,8 @@ impl Moves {
             return;
         }
         if let Err(error) = LogCopy::remove(self.tools.env.files.as_ref(), &job.future) {
-            tracing::warn!(directory = %job.future.display(), %error, "an unfinished copy stays behind");
+            tracing::warn!(directory = %job.future.display(), %error, "cannot remove an unfinished copy; retrying in the background");
+            self.tools.agenda.plan(0, Job::RemoveDirectory(job.future.clone()));
         }
     }
 
@@ -139,6 +147,26 @@ impl Moves {
             Lookup::Closed(closed) => closed.open().map_err(|e| MoveError::Open(e.to_string())),
             Lookup::Unknown => Err(gone()),
         }
+    }
+
+    /// Starts over with idle logs closed if the target has disk space, so descriptors were lacking.
+    fn copy_with_retries(&self, job: &Move) -> Result<(), MoveError> {
+        let files = self.tools.env.files.as_ref();
+        for _ in 1..ATTEMPTS_MAX {
+            let result = self.copy_and_switch(job);
+            if !matches!(result, Err(MoveError::Copy(CopyError::NoRoom))) {
+                return result;
+            }
+            let needed = self.open(job)?.ends().view.size_bytes();
+            job.to.open_logs().close_idle();
+            // Nothing of the copy is reused: one of its syncs may have failed.
+            if !files.space(job.to.path()).is_ok_and(|space| space.usable_bytes > needed)
+                || LogCopy::remove(files, &job.future).is_err()
+            {
+                return result;
+            }
+        }
+        self.copy_and_switch(job)
     }
 
     fn copy_and_switch(&self, job: &Move) -> Result<(), MoveError> {
@@ -165,7 +193,7 @@ impl Moves {
                 continue;
             }
             copy.sync()?;
-            let incoming = self.announce(job, &partition, &copy);
+            let incoming = self.announce(job, &partition, &copy)?;
             if let Switched::Yes =
                 self.switch(job, &partition, &mut copy, (incoming, last_bytes_max))?
             {
@@ -177,16 +205,29 @@ impl Moves {
 
     /// The checkpoints of the target know the copy before it can be the log: without the log start deleted records would come
     /// back after a crash, without the recovery point all of it would be scanned.
-    fn announce(&self, job: &Move, partition: &Partition, copy: &LogCopy) -> Incoming {
+    fn announce(
+        &self,
+        job: &Move,
+        partition: &Partition,
+        copy: &LogCopy,
+    ) -> Result<Incoming, CopyError> {
         let incoming = Incoming {
             recovery_point: copy.end(),
             log_start: partition.ends().view.log_start,
             high_watermark: partition.high_watermark(),
             cleaned_to: partition.cleaning().cleaned_to(),
         };
+        // Under the lock that a deletion holds while it withdraws the announcement.
+        let slot = partition.slot().lock();
+        if slot.removed {
+            return Err(CopyError::Stopped);
+        }
         job.to.expect_incoming(&job.name, incoming);
-        self.write_checkpoints(&job.to);
-        incoming
+        drop(slot);
+        // All must succeed: the files may still hold entries of a deleted topic of this name.
+        let write = |kind| self.tools.registry.write_checkpoint(&job.to, kind);
+        CHECKPOINTS.into_iter().try_for_each(write).map_err(CopyError::of_target)?;
+        Ok(incoming)
     }
 
     fn write_checkpoints(&self, directory: &Arc<DataDirectory>) {
@@ -227,9 +268,12 @@ impl Moves {
             return Ok(Switched::NotYet);
         }
         appender.log.complete_copy(copy)?;
+        // From now on a start that finds the log nowhere reports it as missing.
+        let name = std::slice::from_ref(&job.name);
+        job.to.manifest().record(job.topic, name).map_err(CopyError::of_target)?;
         let from = Arc::clone(&partition.directory());
         let committed = self.commit(job, partition, &mut appender);
-        if !matches!(committed, Err(MoveError::Metadata(_))) {
+        if !matches!(committed, Err(MoveError::Metadata(_) | MoveError::Copy(_))) {
             slot.directory = Some(Arc::clone(&job.to));
         }
         job.note(copy.end(), copy.bytes());
@@ -257,25 +301,54 @@ impl Moves {
         appender.log.relocate(&future, || Ok(())).map_err(MoveError::SourceStays)?;
         let gone = from.path().join(deleted_name(&job.name, self.tools.env.random.uuid()));
         let gone: Arc<Path> = gone.into();
-        let source = from.path().join(job.name.to_string());
+        let source: Arc<Path> = from.path().join(job.name.to_string()).into();
+        let mut deferred = Vec::new();
         let renamed = appender.log.leave(&gone, || files.rename(&source, &gone));
-        if let Err(error) = renamed.and_then(|()| from.sync_names()) {
+        if renamed.as_ref().is_err_and(is_no_room) && self.roll_back(job, &from, appender, None) {
+            return Err(CopyError::NoRoom.into());
+        }
+        if let Err(error) = renamed.and_then(|()| sync_or_defer(&from, &mut deferred)) {
             from.fail(&format!("moving {} away failed: {error}", job.name));
             return Err(MoveError::SourceStays(error));
         }
         let place: Arc<Path> = to.path().join(job.name.to_string()).into();
         let renamed = appender.log.relocate(&place, || files.rename(&future, &place));
-        if let Err(error) = renamed.and_then(|()| to.sync_names()) {
+        if renamed.as_ref().is_err_and(is_no_room)
+            && self.roll_back(job, &from, appender, Some(&gone))
+        {
+            return Err(CopyError::NoRoom.into());
+        }
+        if let Err(error) = renamed.and_then(|()| sync_or_defer(to, &mut deferred)) {
             partition.change_directory(to);
             to.fail(&format!("taking {} in failed: {error}", job.name));
             return Err(MoveError::TargetStays(error));
         }
         appender.log.moved();
+        appender.log.defer_directory_syncs(deferred);
         partition.moved(appender, to);
         self.tools.registry.placement().moved(&job.name, to);
         let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
         self.tools.agenda.plan(delay_ms, Job::RemoveDirectory(gone.to_path_buf()));
         Ok(())
+    }
+
+    /// Undoes a commit whose rename found no disk space; `gone` is the source's new name, if it has
+    /// one. Nothing was appended since, so source and copy are equal. True if it succeeded.
+    fn roll_back(
+        &self,
+        job: &Move,
+        from: &DataDirectory,
+        appender: &mut Appender,
+        gone: Option<&Path>,
+    ) -> bool {
+        let files = self.tools.env.files.as_ref();
+        let source: Arc<Path> = from.path().join(job.name.to_string()).into();
+        let rename_back = || gone.map_or(Ok(()), |gone| files.rename(gone, &source));
+        let (topic, partition) = (job.topic, job.name.partition);
+        let assignment = DirectoryAssignment { topic, partition, directory: from.id() };
+        appender.log.leave(&source, rename_back).and_then(|()| from.sync_names()).is_ok()
+            && self.tools.metadata.assign_directories(vec![assignment]).is_ok()
+            && appender.log.relocate(&source, || Ok(())).is_ok()
     }
 
     /// Nobody knows what a failed write left in the metadata log, so a copy must not be there when it is read again: the log
@@ -295,5 +368,16 @@ impl Moves {
             job.to.fail(&format!("removing a copy of {} failed: {error}", job.name));
         }
         Err(MoveError::Metadata(error.to_string()))
+    }
+}
+
+/// Syncs a log directory, or leaves that to the log's next sync if no descriptor or space is left.
+fn sync_or_defer(directory: &DataDirectory, deferred: &mut Vec<PathBuf>) -> io::Result<()> {
+    match directory.sync_names() {
+        Err(error) if is_no_room(&error) => {
+            deferred.push(directory.path().to_owned());
+            Ok(())
+        }
+        result => result,
     }
 }

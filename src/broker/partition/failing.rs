@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::MutexGuard;
 
 use super::{Appender, Partition, PartitionAppendError};
-use crate::env::is_of_a_name;
+use crate::env::{is_of_a_name, is_out_of_descriptors};
 use crate::log::AppendError;
 
 impl Partition {
@@ -23,6 +23,7 @@ impl Partition {
         let appender = self.appender.lock();
         self.retired.store(true, Ordering::Release);
         drop(appender);
+        self.release_descriptors();
         self.abandon();
     }
 
@@ -44,7 +45,10 @@ impl Partition {
         drop(appender);
         match &error {
             AppendError::Io(source) => self.fail("writing", source),
-            AppendError::NoRoom(source) => self.directory().append_refused(&self.name(), source),
+            AppendError::NoRoom(source) => {
+                self.directory().append_refused(&self.name(), source);
+                self.free_descriptors_after(source);
+            }
             _ => {}
         }
         error.into()
@@ -53,6 +57,10 @@ impl Partition {
     /// Something went wrong with its files (`what` says at what): if their names alone are to blame it takes no more appends, else its
     /// directory goes offline. The topic may have been deleted, which moves files under whoever was still at work on them.
     pub fn fail(&self, what: &str, source: &io::Error) {
+        if is_out_of_descriptors(source) {
+            // Nothing was opened, so nothing was lost; the caller's operation is retried.
+            return self.free_descriptors_after(source);
+        }
         if !is_of_a_name(source) {
             return self.fail_directory(what, source);
         }
@@ -60,7 +68,14 @@ impl Partition {
             return;
         }
         tracing::error!(partition = %self.name(), %source, "{what} failed: the partition takes no more records until the next start");
-        self.appender.lock().log.end(source);
+        let mut appender = self.appender.lock();
+        appender.log.end(source);
+        // Under the lock that a deletion takes before it clears the report.
+        if !self.is_retired() {
+            let reason = format!("{what} failed: {source}; appends are refused until a restart");
+            self.directory().health().set_offline(self.name(), reason);
+        }
+        drop(appender);
         self.abandon();
     }
 

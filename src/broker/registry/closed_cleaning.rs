@@ -16,16 +16,19 @@ impl PartitionRegistry {
     pub fn due_for_cleaning(self: &Arc<Self>, files: &dyn FileSystem) -> Vec<ClosedPartition> {
         let mut due = Vec::new();
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
-            let cleaned = directory.checkpoint_at_start(Checkpoint::Cleaner);
             for closed in self.unopened(directory) {
                 let name = closed.name();
                 let settings = Arc::clone(&closed.topic.policy().settings);
                 let compact = settings.cleanup_policy.compact;
-                if !compact || !self.cleaning_looks.lock().insert(name.clone()) {
+                if !compact
+                    || closed.is_missing()
+                    || !self.cleaning_looks.lock().insert(name.clone())
+                {
                     continue;
                 }
                 let path = directory.path().join(name.to_string());
-                let cleaned_to = cleaned.get(&name).copied().unwrap_or(Offset::ZERO);
+                let cleaned_to = directory.checkpoint_entry(Checkpoint::Cleaner, &name);
+                let cleaned_to = cleaned_to.unwrap_or(Offset::ZERO);
                 match segments(files, &path) {
                     Ok(segments) if is_dirty(&segments, cleaned_to, &settings) => due.push(closed),
                     Ok(_) => {}

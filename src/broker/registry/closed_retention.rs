@@ -1,4 +1,5 @@
-//! Which logs that are not open have something that retention would delete, told from names, sizes and ages of their files.
+//! Which logs that are not open have something that retention would delete, told from the sizes of
+//! their segments and the time index of the oldest one.
 
 use std::io;
 use std::path::Path;
@@ -6,8 +7,10 @@ use std::sync::Arc;
 
 use super::{ClosedPartition, PartitionRegistry};
 use crate::config::TopicSettings;
-use crate::env::{FileStat, FileSystem};
-use crate::types::Timestamp;
+use crate::env::{FileStat, FileSystem, OpenMode};
+use crate::log::format::time_index::{ENTRY_LEN, TimeIndex};
+use crate::log::segment_bases;
+use crate::types::{Offset, Timestamp};
 
 impl PartitionRegistry {
     /// The logs to open. What nothing is due for is not looked at again before something may be. Blocks.
@@ -21,7 +24,7 @@ impl PartitionRegistry {
             for closed in self.unopened(directory) {
                 let name = closed.name();
                 let next = self.retention_looks.lock().get(&name).copied();
-                if next.is_some_and(|next| now < next) {
+                if closed.is_missing() || next.is_some_and(|next| now < next) {
                     continue;
                 }
                 let path = directory.path().join(name.to_string());
@@ -46,22 +49,38 @@ fn next_look(
     directory: &Path,
     settings: &TopicSettings,
 ) -> io::Result<Timestamp> {
-    Ok(next_due(&segments(files, directory)?, settings))
+    let segments = segment_bases(files, directory)?;
+    let stats = segments.iter().filter_map(|(_, path)| files.stat(path).transpose());
+    let mut stats: Vec<FileStat> = stats.collect::<io::Result<_>>()?;
+    if let (Some(oldest), Some((base, path))) = (stats.first_mut(), segments.first())
+        && settings.cleanup_policy.delete
+        && settings.retention_ms >= 0
+    {
+        // Copying or restoring a file renews its modification time. Without a usable index the log
+        // is opened, which finds the timestamps; opening one too early deletes nothing.
+        let largest = largest_timestamp(files, &path.with_extension("timeindex"), *base)?;
+        oldest.modified = largest.unwrap_or(Timestamp::new(i64::MIN)).min(oldest.modified);
+    }
+    Ok(next_due(&stats, settings))
 }
 
-/// The segments of a log, oldest first.
-fn segments(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<FileStat>> {
-    let entries = files.list(directory)?;
-    let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
-    names.retain(|name| name.ends_with(".log"));
-    // Zero-padded base offsets: the order of names is that of offsets.
-    names.sort_unstable();
-    let stats = names.iter().map(|name| files.stat(&directory.join(name)));
-    stats.filter_map(Result::transpose).collect()
+/// The largest record timestamp of a closed segment: the last entry of its time index.
+fn largest_timestamp(
+    files: &dyn FileSystem,
+    index: &Path,
+    base: Offset,
+) -> io::Result<Option<Timestamp>> {
+    let file = match files.open(index, OpenMode::ReadOnly) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    let Some(last) = (file.len()? / ENTRY_LEN as u64).checked_sub(1) else { return Ok(None) };
+    let mut entry = [0; ENTRY_LEN];
+    let read = file.read_at(&mut entry, last * ENTRY_LEN as u64)?;
+    Ok(TimeIndex::new(&entry[..read], base).iter().next().map(|entry| entry.timestamp))
 }
 
-/// The oldest segment goes when the log is too large, or when it is too old itself. Its last change is at or behind its
-/// newest record, but for producers that are ahead of the clock.
+/// The oldest segment goes when the log is too large, or when it is too old itself.
 fn next_due(segments: &[FileStat], settings: &TopicSettings) -> Timestamp {
     let never = Timestamp::new(i64::MAX);
     let Some(oldest) = segments.first().filter(|oldest| oldest.len_bytes > 0) else { return never };

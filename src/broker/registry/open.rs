@@ -1,16 +1,26 @@
-//! Opening a partition's log on first use.
+//! Opening a partition's log on first use, and reporting the partitions that cannot be opened.
 
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::ClosedPartition;
+use crate::broker::agenda::Job;
 use crate::broker::data_directory::DataDirectory;
 use crate::broker::found_partitions::{put_away_after_crash, set_stray};
 use crate::broker::partition::Partition;
 use crate::broker::recovery_progress::LogRecovery;
+use crate::broker::topic_partitions::SlotState;
+use crate::env::{is_no_room, is_of_a_name, is_out_of_descriptors};
 use crate::log::{Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
 use crate::metadata::DirectoryAssignment;
 use crate::storage::Checkpoint;
-use crate::types::{DirectoryId, Offset, TopicPartition};
+use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
+
+/// Interval between attempts to open a log that is missing, or that failed for lack of descriptors
+/// or disk space. A request for the partition makes an attempt at any time.
+const REOPEN_INTERVAL_MS: i64 = 5_000;
 
 /// Why a partition cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -34,10 +44,40 @@ pub enum OpenPartitionError {
     Log(#[from] OpenError),
 }
 
+/// Why one request may not use a log. It is the source of an [`OpenError::Io`], because the
+/// released error enums cannot get new variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("the partition has no leader: this node has no in-sync replica of it")]
+    NotLeader,
+    #[error("an earlier attempt for the same request failed")]
+    FailedBefore,
+}
+
+impl OpenPartitionError {
+    /// True if this node does not lead the partition: NOT_LEADER_OR_FOLLOWER.
+    pub(crate) fn is_not_leader(&self) -> bool {
+        let source = self.io_source().and_then(io::Error::get_ref);
+        source.and_then(|source| source.downcast_ref()) == Some(&Refusal::NotLeader)
+    }
+
+    fn io_source(&self) -> Option<&io::Error> {
+        match self {
+            Self::Log(OpenError::Io { source, .. } | OpenError::Sync { source, .. }) => {
+                Some(source)
+            }
+            _ => None,
+        }
+    }
+}
+
 impl ClosedPartition {
     /// Opens the log, recovering it if its directory was not stopped cleanly. Blocks; a second caller waits for the first.
     pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
+        if let Some(refusal) = self.refusal {
+            return Err(io_error(self.name().to_string().into(), io::Error::other(refusal)));
+        }
         let mut state = self.slot.lock();
         if state.removed {
             return Err(OpenPartitionError::Removed);
@@ -45,23 +85,82 @@ impl ClosedPartition {
         if let Some(partition) = self.slot.partition() {
             return Ok(partition);
         }
-        let opened = match state.directory.take() {
-            Some(found) => self.open_found(found),
-            None => self.open_new(),
-        };
-        // The place is kept when opening failed: the files are still there, and the next try may find them in order.
-        let (place, result) = opened?;
-        state.directory = Some(place);
-        if let Err(error @ OpenPartitionError::Log(_)) = &result
-            && !std::mem::replace(&mut state.told_of_failure, true)
-        {
-            tracing::error!(partition = %self.name(), %error, "the log cannot be opened: the partition is not served");
+        if let Some((file, reason)) = state.damage.clone() {
+            return Err(OpenError::Damaged { file, reason }.into());
         }
-        let partition = result?;
+        let mut result = self.open_or_create(&mut state);
+        if let (Err(error), Some(directory)) = (&result, &state.directory)
+            && error.io_source().is_some_and(is_out_of_descriptors)
+        {
+            directory.open_logs().close_idle();
+            result = self.open_or_create(&mut state);
+        }
+        let partition = result.inspect_err(|error| self.open_failed(&mut state, error))?;
         self.slot.set_partition(Some(Arc::clone(&partition)));
+        if std::mem::take(&mut state.told_of_failure) {
+            tracing::info!(partition = %self.name(), "opened the log; the partition is online again");
+            self.registry.health.clear_offline(self.name());
+            self.slot.fetch_interests().wake_all();
+        }
         // Not earlier: the checkpoints that the cleaner writes are of the partitions that are found open.
         partition.consider_cleaning();
         Ok(partition)
+    }
+
+    /// The scheduled attempt to open an offline partition. Blocks.
+    pub(in crate::broker) fn reopen(&self) {
+        self.slot.lock().reopen_is_planned = false;
+        // A failure is reported, and the next attempt scheduled, in there.
+        let _ = self.open();
+    }
+
+    /// The same partition for the rest of a request that has failed to open it.
+    pub(in crate::broker) fn after_failed_open(&self) -> Self {
+        Self { refusal: self.refusal.or(Some(Refusal::FailedBefore)), ..self.clone() }
+    }
+
+    /// True if this node does not lead the partition.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        self.refusal == Some(Refusal::NotLeader)
+    }
+
+    /// True if the last attempt to open the log found its files missing.
+    pub(in crate::broker) fn is_missing(&self) -> bool {
+        self.slot.is_missing.load(Ordering::Relaxed)
+    }
+
+    /// Says in the log and in `/readyz` that the partition is offline.
+    pub(super) fn report_offline(&self, error: &OpenPartitionError) {
+        tracing::error!(partition = %self.name(), %error, "the log cannot be opened: the partition is not served");
+        self.registry.health.set_offline(self.name(), error);
+    }
+
+    fn open_failed(&self, state: &mut SlotState, error: &OpenPartitionError) {
+        match error {
+            OpenPartitionError::Log(OpenError::Damaged { file, reason }) if !self.is_missing() => {
+                state.damage = Some((file.clone(), reason.clone()));
+            }
+            OpenPartitionError::Log(_) => {}
+            _ => return,
+        }
+        let no_room = error.io_source().filter(|source| is_no_room(source));
+        if let (true, Some(source), Some(place)) =
+            (state.is_being_created, no_room, &state.directory)
+        {
+            // It has no records to serve; this is one more append that the producer retries.
+            return place.append_refused(&self.name(), source);
+        }
+        if std::mem::replace(&mut state.told_of_failure, true) {
+            self.registry.health.set_offline(self.name(), error);
+        } else {
+            self.report_offline(error);
+        }
+        if (no_room.is_some() || self.is_missing())
+            && !std::mem::replace(&mut state.reopen_is_planned, true)
+        {
+            let job = Job::Reopen(self.topic.id, self.slot.index);
+            self.registry.agenda.plan(REOPEN_INTERVAL_MS, job);
+        }
     }
 
     /// Name and number.
@@ -79,44 +178,113 @@ impl ClosedPartition {
         if place.needs_recovery() || place.is_offline() {
             return None;
         }
-        place.checkpoint_at_start(Checkpoint::HighWatermark).get(&self.name()).copied()
+        place.checkpoint_entry(Checkpoint::HighWatermark, &self.name())
     }
 
-    /// The partition had a directory when the broker started.
-    fn open_found(&self, place: Arc<DataDirectory>) -> Result<Opened, OpenPartitionError> {
+    /// After a failure `state` keeps the log directory: the next attempt may find it in order.
+    fn open_or_create(&self, state: &mut SlotState) -> Result<Arc<Partition>, OpenPartitionError> {
+        if state.directory.is_none() {
+            state.directory = Some(self.place_of_new()?);
+            state.is_being_created = true;
+        }
+        let place = state.directory.clone().expect("it was set above");
+        if place.is_offline() {
+            return Err(OpenPartitionError::Offline);
+        }
+        let result =
+            if state.is_being_created { self.create(&place) } else { self.open_found(&place) };
+        match result {
+            // If this topic had a log, the directory has replaced it and the partition is offline.
+            Err(OpenPartitionError::Log(OpenError::OtherTopic { found, .. }))
+                if !self.registry.is_recorded(&self.name(), self.topic.id)
+                    && self.set_predecessor_aside(&place, found, state) =>
+            {
+                state.directory = None;
+                self.open_or_create(state)
+            }
+            result => result,
+        }
+    }
+
+    /// Renames the directory of an earlier topic of this name; true if that succeeded.
+    fn set_predecessor_aside(
+        &self,
+        place: &Arc<DataDirectory>,
+        predecessor: TopicId,
+        state: &SlotState,
+    ) -> bool {
         let name = self.name();
-        let starts = place.checkpoint_at_start(Checkpoint::LogStart);
-        let log_start = starts.get(&name).copied().unwrap_or(Offset::ZERO);
+        self.registry.directories().iter().for_each(|directory| directory.discard_entries(&name));
+        place.record_deleted(predecessor, std::slice::from_ref(&name));
+        let (env, path, image) = (place.env(), place.path(), self.registry.metadata.image());
+        // Otherwise it was there after a clean stop, so an operator has put it there.
+        let is_renamed = match place.needs_recovery() || state.is_being_created {
+            true => put_away_after_crash(env, path, &name, &image, &self.registry.agenda),
+            false => set_stray(env, path, &name),
+        };
+        if is_renamed {
+            self.registry.placement.forget(&name);
+        }
+        is_renamed
+    }
+
+    /// The partition had a log when the broker started.
+    fn open_found(&self, place: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
+        let (name, path) = (self.name(), self.path_in(place));
+        let missing = self.registry.find_missing(place, &name, self.topic.id);
+        let missing = missing.map_err(|source| io_error(path.clone(), source))?;
+        self.slot.is_missing.store(missing.is_some(), Ordering::Relaxed);
+        if let Some(cause) = missing {
+            let reason = format!(
+                "{cause}; restore it, reset the partition with `highwater repair`, or delete the topic"
+            );
+            return Err(OpenError::Damaged { file: path, reason }.into());
+        }
         let found = Found {
             start: place.start_mode(&name),
-            log_start,
+            log_start: place.checkpoint_entry(Checkpoint::LogStart, &name).unwrap_or(Offset::ZERO),
             log_start_checkpoint: place.log_start_checkpoint(),
-            cleaned_to: place.checkpoint_at_start(Checkpoint::Cleaner).get(&name).copied(),
+            cleaned_to: place.checkpoint_entry(Checkpoint::Cleaner, &name),
         };
-        let result = self.open_in(&place, found);
-        if let Err(OpenPartitionError::Log(OpenError::OtherTopic { .. })) = result {
-            // Left by a topic of this name whose deletion was cut short.
-            self.registry.placement.forget(&name);
-            let (env, path, image) = (place.env(), place.path(), self.registry.metadata.image());
-            match place.needs_recovery() {
-                true => put_away_after_crash(env, path, &name, &image, &self.registry.agenda),
-                false => set_stray(env, path, &name),
-            };
-            return self.open_new();
+        let mut log = self.open_log(place, &found)?;
+        // A full disk must not keep existing records from being read.
+        if let Err(error) = self.record(place, &mut log) {
+            tracing::warn!(partition = %name, %error, "cannot record the log in the partition manifest; trying again at the next start");
         }
-        Ok((place, result))
+        Ok(self.to_partition(place, log, &found))
     }
 
-    fn open_new(&self) -> Result<Opened, OpenPartitionError> {
-        let place = self.place_of_new()?;
+    fn create(&self, place: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
+        let failed = |source| io_error(self.path_in(place), source);
+        self.registry.purge_predecessor(&self.name(), place).map_err(failed)?;
         let new = Found {
             start: StartMode::Clean,
             log_start: Offset::ZERO,
             log_start_checkpoint: LogStartCheckpoint::Read,
             cleaned_to: None,
         };
-        let result = self.open_in(&place, new);
-        Ok((place, result))
+        let mut log = self.open_log(place, &new)?;
+        self.record(place, &mut log).map_err(failed)?;
+        Ok(self.to_partition(place, log, &new))
+    }
+
+    /// Records in the manifest that this partition has a log, once that log survives a power cut.
+    fn record(&self, place: &DataDirectory, log: &mut Log) -> io::Result<()> {
+        let name = self.name();
+        if place.manifest().topic_of(&name) == Some(self.topic.id) {
+            return Ok(());
+        }
+        let persisted = log.persist_directory();
+        let recorded = persisted.and_then(|()| place.manifest().record(self.topic.id, &[name]));
+        recorded.inspect_err(|error| {
+            if !is_no_room(error) && !is_of_a_name(error) {
+                place.fail(&format!("recording the log of {} failed: {error}", self.name()));
+            }
+        })
+    }
+
+    fn path_in(&self, place: &DataDirectory) -> PathBuf {
+        place.path().join(self.name().to_string())
     }
 
     /// Where the metadata puts the log; it is told where nobody has decided that yet.
@@ -138,15 +306,8 @@ impl ClosedPartition {
         Ok(place)
     }
 
-    fn open_in(
-        &self,
-        directory: &Arc<DataDirectory>,
-        found: Found,
-    ) -> Result<Arc<Partition>, OpenPartitionError> {
-        if directory.is_offline() {
-            return Err(OpenPartitionError::Offline);
-        }
-        let path = directory.path().join(self.name().to_string());
+    fn open_log(&self, directory: &DataDirectory, found: &Found) -> Result<Log, OpenError> {
+        let path = self.path_in(directory);
         let env = directory.env();
         let progress = LogRecovery::new(directory.metrics(), env.clock.as_ref(), &path);
         let args = OpenLog {
@@ -163,25 +324,27 @@ impl ClosedPartition {
             cleaned_to: found.cleaned_to.unwrap_or(Offset::ZERO),
         };
         // What recovery kept may be in the page cache alone, and consumers are about to see it.
-        let opened = Log::open_watched(args, &progress).and_then(|mut log| match log.sync() {
-            Ok(()) => Ok(log),
-            Err(source) => Err(OpenError::Sync { directory: path.clone(), source }),
-        });
-        if let Err(error @ OpenError::Sync { .. }) = &opened {
+        let opened = Log::open_watched(args, &progress)
+            .and_then(|mut log| log.sync_after_open().map(|()| log));
+        if let Err(error @ OpenError::Sync { source, .. }) = &opened
+            && !is_out_of_descriptors(source)
+        {
             directory.fail(&error.to_string());
         }
         let log = opened?;
         self.look_for_lost_end(directory, log.view().log_end);
-        let topic = Arc::clone(&self.topic);
-        let directory = Arc::clone(directory);
-        let (slot, epoch) = (Arc::clone(&self.slot), self.leader_epoch);
-        Ok(Partition::new(topic, slot, directory, epoch, log, found.cleaned_to))
+        Ok(log)
+    }
+
+    fn to_partition(&self, place: &Arc<DataDirectory>, log: Log, found: &Found) -> Arc<Partition> {
+        let (topic, slot) = (Arc::clone(&self.topic), Arc::clone(&self.slot));
+        Partition::new(topic, slot, Arc::clone(place), self.leader_epoch, log, found.cleaned_to)
     }
 
     /// Everything below the recovery point was on disk when that was written: it does not get lost in a crash.
     fn look_for_lost_end(&self, directory: &DataDirectory, end: Offset) {
-        let points = directory.checkpoint_at_start(Checkpoint::RecoveryPoint);
-        if let Some(synced) = points.get(&self.name()).filter(|synced| **synced > end) {
+        let synced = directory.checkpoint_entry(Checkpoint::RecoveryPoint, &self.name());
+        if let Some(synced) = synced.filter(|synced| *synced > end) {
             tracing::error!(partition = %self.name(), %end, %synced, "records are lost: the log ends before what was synced");
         }
     }
@@ -195,5 +358,6 @@ struct Found {
     cleaned_to: Option<Offset>,
 }
 
-/// Where a partition lies, and the partition if its files are in order.
-type Opened = (Arc<DataDirectory>, Result<Arc<Partition>, OpenPartitionError>);
+fn io_error(directory: PathBuf, source: io::Error) -> OpenPartitionError {
+    OpenError::Io { directory, source }.into()
+}

@@ -1,60 +1,136 @@
-//! Taking away the directories of partitions that are not to be served: deleted topics, strays.
+//! Removes deleted topics: their logs, their directories and everything that is keyed by their name.
 //!
-//! As in Kafka a directory is renamed first (`-delete`, `-stray`). What is deleted goes after `file.delete.delay.ms`, so that
-//! fetches on their way can finish; a stray stays for a person to look at.
+//! As in Kafka a directory is renamed to `-delete` first and removed after `file.delete.delay.ms`,
+//! so that fetches in flight can finish.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
 
 use super::PartitionRegistry;
 use crate::broker::agenda::Job;
 use crate::broker::data_directory::DataDirectory;
-use crate::broker::topic_partitions::TopicPartitions;
+use crate::broker::partition::Partition;
+use crate::broker::topic_partitions::{Slot, TopicPartitions};
+use crate::env::{FileSystem, is_no_room};
+use crate::log::remove_log_files;
 use crate::storage::deleted_name;
-use crate::types::TopicPartition;
+use crate::types::{TopicId, TopicPartition};
+
+/// A partition of a deleted topic that has a directory.
+pub(super) struct DeletedLog {
+    name: TopicPartition,
+    directory: Arc<DataDirectory>,
+    partition: Option<Arc<Partition>>,
+}
 
 impl PartitionRegistry {
     /// Closes the logs of a topic that is gone and sets its directories aside. Blocks.
     pub(super) fn remove(&self, topic: &TopicPartitions) {
         self.topics.write().remove(&topic.id);
-        let delay_ms = topic.policy().settings.file_delete_delay_ms;
-        for slot in topic.slots() {
-            let mut state = slot.lock();
-            state.removed = true;
-            slot.fetch_interests().wake_all();
-            if let Some(partition) = slot.partition() {
-                partition.retire();
-                slot.set_partition(None);
-                // Whoever cleans it stops now, and must not meet a directory of the same name that comes next.
-                drop(partition.cleaning().lock());
-                // What the checkpoints say of it goes.
-                partition.directory().mark_changed();
+        let slots = topic.slots();
+        let logs: Vec<_> = slots.iter().filter_map(|slot| self.retire(topic, slot)).collect();
+        self.set_aside(topic.id, &logs, topic.policy().settings.file_delete_delay_ms);
+    }
+
+    /// As [`Self::remove`], for partitions of a topic that was not used since startup. Blocks.
+    pub(super) fn remove_unused(&self, topic: TopicId, names: Vec<TopicPartition>) {
+        let log = |name: TopicPartition| {
+            let directory = self.placement.found(&name.topic, name.partition)?;
+            self.forget(&name);
+            Some(DeletedLog { name, directory, partition: None })
+        };
+        let logs: Vec<_> = names.into_iter().filter_map(log).collect();
+        self.set_aside(topic, &logs, self.settings.topic_defaults.file_delete_delay_ms);
+    }
+
+    fn retire(&self, topic: &TopicPartitions, slot: &Slot) -> Option<DeletedLog> {
+        let mut state = slot.lock();
+        state.removed = true;
+        slot.fetch_interests().wake_all();
+        let partition = slot.partition();
+        if let Some(partition) = &partition {
+            partition.retire();
+            slot.set_partition(None);
+            // The cleaner stops now, and must not meet a later directory of the same name.
+            drop(partition.cleaning().lock());
+        }
+        let name = TopicPartition { topic: topic.name.clone(), partition: slot.index };
+        self.forget(&name);
+        Some(DeletedLog { name, directory: state.directory.take()?, partition })
+    }
+
+    /// Drops what is kept in memory under the name of a deleted partition.
+    fn forget(&self, name: &TopicPartition) {
+        self.placement.forget(name);
+        self.forget_checks(name);
+        self.health.forget(name);
+        self.directories().iter().for_each(|directory| directory.forget_incoming(name));
+    }
+
+    /// Renames the directories of deleted partitions and schedules their removal. Blocks.
+    fn set_aside(&self, topic: TopicId, logs: &[DeletedLog], delay_ms: i64) {
+        // Everywhere: a move leaves entries in both its source and its target.
+        for directory in self.directories() {
+            logs.iter().for_each(|log| directory.discard_entries(&log.name));
+        }
+        for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
+            let here = || logs.iter().filter(|log| Arc::ptr_eq(&log.directory, directory));
+            let names: Vec<_> = here().map(|log| log.name.clone()).collect();
+            if names.is_empty() {
+                continue;
             }
-            let name = TopicPartition { topic: topic.name.clone(), partition: slot.index };
-            self.placement.forget(&name);
-            if let Some(directory) = state.directory.take() {
-                self.set_aside(&name, &directory, delay_ms);
+            directory.record_deleted(topic, &names);
+            here().for_each(|log| self.rename_deleted(log, delay_ms));
+            // If a crash undoes the renames, the next start finishes the deletion.
+            if let Err(error) = directory.sync_names() {
+                tracing::warn!(directory = %directory.path().display(), %error, "cannot sync the renames of deleted partitions");
             }
         }
     }
 
-    /// Renames the directory of a deleted partition and plans its removal. Blocks.
-    pub(super) fn set_aside(
-        &self,
-        name: &TopicPartition,
-        directory: &DataDirectory,
-        delay_ms: i64,
-    ) {
-        if directory.is_offline() {
-            return;
-        }
-        let env = directory.env();
-        let from = directory.path().join(name.to_string());
-        let to = directory.path().join(deleted_name(name, env.random.uuid()));
-        let renamed = env.files.rename(&from, &to).and_then(|()| directory.sync_names());
-        match renamed {
-            Ok(()) => self.agenda.plan(delay_ms, Job::RemoveDirectory(to)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::error!(partition = %name, %error, "the directory of a deleted partition could not be renamed");
+    fn rename_deleted(&self, log: &DeletedLog, delay_ms: i64) {
+        let (env, root) = (log.directory.env(), log.directory.path());
+        let from = root.join(log.name.to_string());
+        let to: Arc<Path> = root.join(deleted_name(&log.name, env.random.uuid())).into();
+        let rename = || env.files.rename(&from, &to);
+        let renamed = match &log.partition {
+            // Whoever still holds the log must not reach a successor's files by their path.
+            Some(partition) => partition.lock().log.relocate(&to, rename),
+            None => rename(),
+        };
+        let result = match renamed {
+            Ok(()) => return self.agenda.plan(delay_ms, Job::RemoveDirectory(to.to_path_buf())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+            // The longer name needs disk space, which this deletion may be meant to free.
+            Err(error) if is_no_room(&error) => {
+                let files = env.files.as_ref();
+                remove_log_files(files, &from).and_then(|()| files.remove_dir_all(&from))
             }
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            tracing::error!(partition = %log.name, %error, "cannot rename the directory of a deleted partition; it stays until the next start");
         }
     }
+}
+
+/// Removes a `-delete` directory. Of a symbolic link it removes the log's files and the link; the
+/// target itself, which may be a mount point, and anything else in it stay. Blocks.
+pub(in crate::broker) fn remove_deleted_directory(
+    files: &dyn FileSystem,
+    path: &Path,
+) -> io::Result<()> {
+    let ignore_missing = |result: io::Result<()>| match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    };
+    if let Some(target) = files.link_target(path)? {
+        // `t-0.<id>-delete` was `t-0`; an operator may have linked that name to the target again.
+        let is_reused = files.link_target(&path.with_extension(""))? == Some(target);
+        if !is_reused {
+            ignore_missing(remove_log_files(files, path))?;
+        }
+    }
+    ignore_missing(files.remove_dir_all(path))
 }

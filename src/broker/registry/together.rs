@@ -7,18 +7,21 @@ use super::{Lookup, PartitionRegistry, Readable};
 use crate::broker::partition::Partition;
 use crate::env;
 
-/// However small the limits of the process are.
+/// Unless the process has too few descriptors even for that.
 const TOGETHER_MIN: usize = 8;
 /// More gain little.
 const TOGETHER_MAX: usize = 32;
 /// Of the process's limit, for each log in work: it holds twenty at most, and most are for connections and other logs.
 const DESCRIPTORS_EACH: usize = 128;
+/// The same under the smallest limits.
+const DESCRIPTORS_EACH_MIN: usize = 24;
 
 impl PartitionRegistry {
     /// How many logs one request, or the stop, works on at the same time. Half of the blocking pool is left to others.
     pub(in crate::broker) fn logs_at_a_time(&self) -> usize {
-        let by_descriptors = env::descriptor_limit().unwrap_or(usize::MAX) / DESCRIPTORS_EACH;
-        by_descriptors.min(self.settings.serving_threads() / 2).clamp(TOGETHER_MIN, TOGETHER_MAX)
+        let limit = env::descriptor_limit().unwrap_or(usize::MAX);
+        let wanted = (limit / DESCRIPTORS_EACH).min(self.settings.serving_threads() / 2);
+        wanted.clamp(TOGETHER_MIN, TOGETHER_MAX).min(limit / DESCRIPTORS_EACH_MIN).max(1)
     }
 
     /// Opens those that lie on disk unopened, if they are several. What fails is told by whoever opens it next.

@@ -23,7 +23,10 @@ pub enum Readable {
 impl ClosedPartition {
     /// What there is to read at this moment. Opens nothing, blocks nowhere.
     pub fn readable(&self) -> Readable {
-        if let Some(partition) = self.slot.partition() {
+        if self.refusal.is_some() {
+            // Opening it tells why it cannot be read.
+            Readable::OnDisk
+        } else if let Some(partition) = self.slot.partition() {
             Readable::Open(partition)
         } else if !self.registry.topics.read().contains_key(&self.topic.id) {
             Readable::Removed

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::env::{File, FileSystem, spawn_thread};
+use crate::env::{File, FileSystem, is_no_room, spawn_thread};
 use crate::log::SyncWork;
 
 /// The helpers of one sync thread.
@@ -43,6 +43,8 @@ pub(super) struct SyncFailed {
     /// Which of the works it belongs to.
     pub(super) work: usize,
     pub(super) error: io::Error,
+    /// A directory, for lack of a descriptor or disk space: no pages were dropped.
+    pub(super) is_retriable: bool,
 }
 
 #[derive(Debug)]
@@ -161,10 +163,14 @@ impl Shared {
 impl Target {
     fn sync(&self, files: &dyn FileSystem) -> Result<(), SyncFailed> {
         let synced = match &self.what {
-            Synced::File(file) => file.sync(),
+            // Pages that could not be written stay cached as clean; no later run may trust them.
+            Synced::File(file) => file.sync().inspect_err(|_| _ = file.drop_cache()),
             Synced::Directory(path) => files.sync_dir(path),
         };
-        synced.map_err(|error| SyncFailed { work: self.work, error })
+        synced.map_err(|error| {
+            let is_retriable = matches!(self.what, Synced::Directory(_)) && is_no_room(&error);
+            SyncFailed { work: self.work, error, is_retriable }
+        })
     }
 }
 

@@ -72,12 +72,15 @@ impl Broker {
         if doomed.is_empty() {
             return planned;
         }
+        let before = |p: &DeleteTopicOutcome| self.metadata.image().topic_by_id(p.id).cloned();
+        let topics: Vec<_> =
+            planned.iter().filter(|p| p.result.is_ok()).filter_map(before).collect();
         let results = self.metadata.delete_topics(doomed);
-        self.settle_deletions(planned, results)
+        self.apply_topics(&topics);
+        Self::settle_deletions(planned, results)
     }
 
     fn settle_deletions(
-        &self,
         mut planned: Vec<DeleteTopicOutcome>,
         results: Vec<Result<TopicId, MetadataError>>,
     ) -> Vec<DeleteTopicOutcome> {
@@ -93,7 +96,6 @@ impl Broker {
                 ) => Err(DeleteTopicError::Storage(error.to_string())),
             };
         }
-        self.apply_image();
         planned
     }
 }

@@ -19,7 +19,7 @@ use crate::coordinator::TransactionalId;
 use crate::coordinator::runtime::CallError;
 use crate::coordinator::transactions::{TransactionCommand, TransactionErrand, WriteMarkers};
 use crate::env;
-use crate::types::{Marker, PartitionIndex, TopicPartition};
+use crate::types::{Marker, PartitionIndex, TopicName, TopicPartition};
 
 /// Wait before something is tried again; doubled each time.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
@@ -87,12 +87,18 @@ impl Broker {
         };
         let mut pauses = Pauses::default();
         let mut left = asked.partitions.clone();
+        let topic_id =
+            |name: &TopicName| self.metadata.image().topic(name.as_str()).map(|it| it.id);
+        let topics: HashMap<_, _> =
+            left.iter().map(|it| (it.topic.clone(), topic_id(&it.topic))).collect();
         while !left.is_empty() {
             let verdicts = self.write_markers(&marker, &left).await;
             left = left_over(&asked.id, left, verdicts, &pauses);
             if !left.is_empty() && !self.pause(&mut pauses).await {
                 return;
             }
+            // A retry must not reach a later topic of the same name.
+            left.retain(|it| topics.get(&it.topic) == Some(&topic_id(&it.topic)));
         }
         self.report_written(shard, asked).await;
     }
@@ -156,13 +162,13 @@ fn left_over(
         let Err(error) = verdict else { continue };
         if error.is_final() {
             if !matches!(error, MarkError::Gone) {
-                tracing::warn!(%id, %partition, %error, "a transaction marker is not taken");
+                tracing::warn!(id = id.as_str(), %partition, %error, "a transaction marker is not taken");
             }
             continue;
         }
         // Once for each transaction: a disk that is gone stays gone.
         if pauses.taken == 0 {
-            tracing::warn!(%id, %partition, %error, "a transaction marker cannot be written and is tried again");
+            tracing::warn!(id = id.as_str(), %partition, %error, "a transaction marker cannot be written and is tried again");
         }
         left.push(partition);
     }

@@ -201,14 +201,15 @@ fn transactional_header(batch: &ProduceBatch, zstd_allowed: bool) -> Option<Batc
     (header.is_transactional() && header.has_producer_id()).then_some(header)
 }
 
-/// Opens the logs of transactional batches. One that cannot be opened is left to the append, which says why. Blocks.
+/// Opens the logs of transactional batches. After a failure the append must not open the log
+/// either: its batch has not been verified, and would be refused with INVALID_TXN_STATE. Blocks.
 fn with_open_partitions(mut request: Produce) -> Produce {
     for batch in &mut request.batches {
         if let Lookup::Closed(closed) = &batch.partition
             && batch.transactional.is_some()
-            && let Ok(partition) = closed.open()
         {
-            batch.partition = Lookup::Open(partition);
+            let refused = |_| Lookup::Closed(closed.after_failed_open());
+            batch.partition = closed.open().map_or_else(refused, Lookup::Open);
         }
     }
     request

@@ -93,7 +93,13 @@ impl Broker {
             let (env, marker) = (self.env.clone(), *marker);
             let mark = move || {
                 let now = env.clock.wall();
-                let marked = slow.into_iter().map(|(at, lookup)| (at, mark(lookup, &marker, now)));
+                let marked = slow.into_iter().map(|(at, lookup)| {
+                    let marking = mark(lookup, &marker, now);
+                    if let Marking::Appended(partition, _) = &marking {
+                        partition.wait_for_descriptors();
+                    }
+                    (at, marking)
+                });
                 marked.collect::<Vec<_>>()
             };
             for (at, marking) in off_thread(mark).await {
@@ -143,6 +149,7 @@ fn mark(found: Lookup, marker: &Marker, now: Timestamp) -> Marking {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => match closed.open() {
             Ok(partition) => partition,
+            Err(OpenPartitionError::Removed) => return Marking::Done(Err(MarkError::Gone)),
             Err(error) => return Marking::Done(Err(error.into())),
         },
         Lookup::Unknown => return Marking::Done(Err(MarkError::Gone)),

@@ -33,12 +33,20 @@ pub fn handle(request: Request) -> Outcome {
     let mut topics = body.topics;
     // Kafka's answer does not name them.
     topics.retain(|topic| !topic.partitions.is_empty());
-    Outcome::of_step(broker.delete_records(asked, timeout), move |deleted| {
+    let lack_leader: Vec<bool> = asked.iter().map(|one| one.partition.lacks_leader()).collect();
+    Outcome::of_step(broker.delete_records(asked, timeout), move |deleted: DeletedRecords| {
+        let to_code = |(result, lacks_leader): (Result<_, _>, bool)| {
+            if lacks_leader { Err(ErrorCode::NotLeaderOrFollower) } else { result.map_err(code) }
+        };
+        let deleted: Vec<_> = deleted.into_iter().zip(lack_leader).map(to_code).collect();
         codec::encode(&response(topics, &deleted), version)
     })
 }
 
-fn response(topics: Vec<DeleteRecordsTopic>, deleted: &DeletedRecords) -> DeleteRecordsResponse {
+fn response(
+    topics: Vec<DeleteRecordsTopic>,
+    deleted: &[Result<Offset, ErrorCode>],
+) -> DeleteRecordsResponse {
     let mut results = deleted.iter();
     let topics = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(results.by_ref());
@@ -50,15 +58,12 @@ fn response(topics: Vec<DeleteRecordsTopic>, deleted: &DeletedRecords) -> Delete
     DeleteRecordsResponse::default().with_topics(topics.collect())
 }
 
-fn partition(
-    index: i32,
-    result: &Result<Offset, DeleteRecordsError>,
-) -> DeleteRecordsPartitionResult {
+fn partition(index: i32, result: &Result<Offset, ErrorCode>) -> DeleteRecordsPartitionResult {
     let partition = DeleteRecordsPartitionResult::default().with_partition_index(index);
     match result {
         Ok(low_watermark) => partition.with_low_watermark(low_watermark.get()),
         Err(error) => {
-            partition.with_low_watermark(Offset::NONE.get()).with_error_code(code(*error).number())
+            partition.with_low_watermark(Offset::NONE.get()).with_error_code(error.number())
         }
     }
 }

@@ -62,6 +62,9 @@ fn refusal(broker: &Broker, name: &str) -> Option<(ErrorCode, String)> {
 
 fn partition(broker: &Broker, topic: &str, index: i32) -> PartitionResponse {
     let found = broker.find_by_name(topic, PartitionIndex::new(index));
+    if found.lacks_leader() {
+        return failed(index, ErrorCode::NotLeaderOrFollower, None);
+    }
     match broker.describe_producers(found) {
         Ok(producers) => PartitionResponse::default()
             .with_partition_index(index)

@@ -397,6 +397,7 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
             }
         },
         ProduceError::Append(refusal) => append_errors::code(refusal),
+        ProduceError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
         ProduceError::Open(_) | ProduceError::SyncFailed => ErrorCode::KafkaStorageError,
         ProduceError::TimedOut => ErrorCode::RequestTimedOut,
         ProduceError::Transaction(refusal) => transaction_code(*refusal, version),

@@ -96,6 +96,7 @@ fn error_code(error: &MarkError) -> ErrorCode {
     match error {
         MarkError::Gone => ErrorCode::UnknownTopicOrPartition,
         MarkError::NoProducer => ErrorCode::UnknownServerError,
+        MarkError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
         MarkError::Open(_) | MarkError::Offline => ErrorCode::KafkaStorageError,
         MarkError::Append(refusal) => append_errors::code(refusal),
         MarkError::Refused(MarkerError::ProducerEpoch) => ErrorCode::InvalidProducerEpoch,

@@ -81,7 +81,7 @@ pub enum CopyError {
 
 impl CopyError {
     /// Of an operation on the copy.
-    pub(super) fn of_target(error: io::Error) -> Self {
+    pub(crate) fn of_target(error: io::Error) -> Self {
         if is_no_room(&error) { Self::NoRoom } else { Self::Target(error) }
     }
 

@@ -1,0 +1,214 @@
+//! Partitions that had a log and have lost it: the directory was removed or emptied, or is a link
+//! to nothing. They stay offline until the files are back, an operator resets the partition, or the
+//! topic is deleted. Serving them empty would hand out their offsets again.
+//!
+//! The evidence that a log existed is its entry in a partition manifest, or, where an older release
+//! or Kafka wrote the directory, a checkpointed offset above 0.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::{Lookup, PartitionRegistry};
+use crate::broker::agenda::Job;
+use crate::broker::data_directory::DataDirectory;
+use crate::env::{FileSystem, write_atomically};
+use crate::log::format::partition_metadata;
+use crate::log::moving::PARTITION_METADATA;
+use crate::log::{create_empty_segment, remove_log_files, segment_bases};
+use crate::storage::stray_name;
+use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
+
+/// Partition directories checked before the broker serves; the rest is checked right afterwards in
+/// the background, and each again when its log is opened.
+const CHECKED_AT_START_MAX: usize = 500;
+
+/// What is missing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum MissingCause {
+    #[error("the partition directory is missing")]
+    Directory,
+    #[error("the partition directory is a link to {}, which does not exist", .0.display())]
+    LinkTarget(PathBuf),
+    #[error("the partition directory has lost its segments")]
+    Segments,
+    #[error("the partition directory holds the log of another topic, {0}")]
+    Replaced(TopicId),
+}
+
+/// A partition that is offline because its log is missing.
+#[derive(Clone, Debug)]
+#[allow(dead_code, reason = "for `highwater repair`")]
+pub(crate) struct MissingLog {
+    pub(crate) name: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    /// Where the log was.
+    pub(crate) path: PathBuf,
+    pub(crate) cause: MissingCause,
+    /// The highest checkpointed offset. After a kill the log may have ended above it.
+    pub(crate) known_end: Offset,
+}
+
+impl MissingLog {
+    /// Gives up the lost records: creates an empty log that continues at `next_offset`. No broker
+    /// may be running on the directory. Blocks.
+    #[allow(dead_code, reason = "for `highwater repair`")]
+    pub(crate) fn reset(&self, files: &dyn FileSystem, next_offset: Offset) -> io::Result<()> {
+        if next_offset < self.known_end {
+            let text = format!("offsets below {} were already assigned", self.known_end);
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+        match &self.cause {
+            MissingCause::Directory => {}
+            MissingCause::LinkTarget(_) => files.remove_file(&self.path)?,
+            MissingCause::Segments => remove_log_files(files, &self.path)?,
+            MissingCause::Replaced(other) => {
+                let stray = self.path.with_file_name(stray_name(&self.name, *other));
+                files.rename(&self.path, &stray)?;
+            }
+        }
+        files.create_dir_all(&self.path)?;
+        let metadata = partition_metadata::encode(self.topic_id);
+        write_atomically(files, &self.path.join(PARTITION_METADATA), &metadata)?;
+        // Last: the partition stays offline until it has a segment.
+        create_empty_segment(files, &self.path, next_offset)?;
+        files.sync_dir(&self.path)?;
+        self.path.parent().map_or(Ok(()), |parent| files.sync_dir(parent))
+    }
+}
+
+impl PartitionRegistry {
+    /// All partitions whose log is missing, in the order of their names. Blocks.
+    #[allow(dead_code, reason = "for `highwater repair`")]
+    pub(crate) fn missing_logs(&self) -> Vec<MissingLog> {
+        let image = self.metadata.image();
+        let missing = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {
+            let topic_id = image.topic(name.topic.as_str())?.id;
+            let path = directory.path().join(name.to_string());
+            let cause = self.find_missing(&directory, &name, topic_id).ok()?.or_else(|| {
+                let other = topic_id_in(directory.env().files.as_ref(), &path).ok()??;
+                let is_replaced = other != topic_id && self.is_recorded(&name, topic_id);
+                is_replaced.then_some(MissingCause::Replaced(other))
+            })?;
+            Some(MissingLog { known_end: directory.known_end(&name), name, topic_id, path, cause })
+        };
+        let mut all: Vec<_> = self.placement.all_found().into_iter().filter_map(missing).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+
+    /// Reports the partitions that cannot be served, as far as that is known without opening their
+    /// logs. `absent` have no directory. Blocks.
+    pub(in crate::broker) fn check_at_start(self: &Arc<Self>, absent: &[TopicPartition]) {
+        self.report_unserved();
+        absent.iter().for_each(|name| self.check_directory_of(name));
+        let mut names: Vec<_> = self.placement.all_found().into_iter().map(|it| it.0).collect();
+        let later = names.split_off(names.len().min(CHECKED_AT_START_MAX));
+        names.iter().for_each(|name| self.check_directory_of(name));
+        if !later.is_empty() {
+            self.agenda.plan(0, Job::CheckDirectories(later));
+        }
+    }
+
+    /// Reports the directory of an unopened partition if it is a link or its log is missing. Blocks.
+    pub(in crate::broker) fn check_directory_of(self: &Arc<Self>, name: &TopicPartition) {
+        let image = self.metadata.image();
+        let Some(topic) = image.topic(name.topic.as_str()) else { return };
+        let Some(directory) = self.placement.found(&name.topic, name.partition) else { return };
+        let path = directory.path().join(name.to_string());
+        if !matches!(self.find_missing(&directory, name, topic.id), Ok(None)) {
+            if let Lookup::Closed(closed) = self.find_replica(topic, name.partition) {
+                // Checks again under the slot's lock, and reports the failure.
+                let _ = closed.open();
+            }
+        } else if let Ok(Some(target)) = directory.env().files.link_target(&path) {
+            tracing::info!(partition = %name, target = %target.display(), "following the symbolic link to the partition directory");
+            self.health.note(name, format!("following a symbolic link to {}", target.display()));
+        }
+    }
+
+    /// Reports partitions without a leader, and those whose log directory is gone.
+    fn report_unserved(self: &Arc<Self>) {
+        let (image, node) = (self.metadata.image(), self.settings.node_id);
+        // A log directory that failed is reported as a whole.
+        let all_usable = self.placement.offline_count() == 0;
+        for topic in image.topics.values() {
+            for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+                let is_unplaced = all_usable && !self.placement.serves(state.directory_of(node));
+                if (state.leader != node || is_unplaced)
+                    && let Lookup::Closed(closed) = self.find(topic, index)
+                    && (closed.lacks_leader() || !self.holds(topic, index))
+                    && let Err(error) = closed.open()
+                {
+                    closed.report_offline(&error);
+                }
+            }
+        }
+    }
+
+    /// What is missing of a log that was in `directory` at startup. Blocks.
+    pub(super) fn find_missing(
+        &self,
+        directory: &DataDirectory,
+        name: &TopicPartition,
+        topic: TopicId,
+    ) -> io::Result<Option<MissingCause>> {
+        let (files, path) =
+            (directory.env().files.as_ref(), directory.path().join(name.to_string()));
+        let segments = match segment_bases(files, &path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let target = files.link_target(&path)?;
+                return Ok(Some(target.map_or(MissingCause::Directory, MissingCause::LinkTarget)));
+            }
+            listed => listed?,
+        };
+        let is_emptied = match &segments[..] {
+            [] => self.is_recorded(name, topic) || directory.had_log(name, topic),
+            // Its only segment is empty although records were synced.
+            [(Offset::ZERO, segment)] if directory.had_synced_records(name, topic) => {
+                files.stat(segment)?.is_none_or(|stat| stat.len_bytes == 0)
+            }
+            _ => false,
+        };
+        Ok(is_emptied.then_some(MissingCause::Segments))
+    }
+
+    /// True if the manifest of any log directory lists a log of this very topic.
+    pub(super) fn is_recorded(&self, name: &TopicPartition, topic: TopicId) -> bool {
+        self.directories().iter().any(|place| place.manifest().topic_of(name) == Some(topic))
+    }
+}
+
+/// The topic id in a directory's `partition.metadata`; `None` if that is missing or invalid.
+pub(in crate::broker) fn topic_id_in(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> io::Result<Option<TopicId>> {
+    let bytes = files.read(&directory.join(PARTITION_METADATA))?;
+    Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::Disk;
+    use crate::types::{TopicName, Uuid};
+
+    #[test]
+    fn a_reset_creates_an_empty_log_and_refuses_offsets_that_were_assigned() {
+        let root = tempfile::tempdir().unwrap();
+        let (topic, partition) = (TopicName::new("t").unwrap(), PartitionIndex::new(0));
+        let missing = MissingLog {
+            name: TopicPartition { topic, partition },
+            topic_id: Uuid::from_bytes([7; 16]),
+            path: root.path().join("t-0"),
+            cause: MissingCause::Directory,
+            known_end: Offset::new(40),
+        };
+        assert!(missing.reset(&Disk, Offset::new(39)).is_err());
+        missing.reset(&Disk, Offset::new(40)).unwrap();
+        let segment = missing.path.join("00000000000000000040.log");
+        assert_eq!(segment_bases(&Disk, &missing.path).unwrap(), [(Offset::new(40), segment)]);
+        assert_eq!(topic_id_in(&Disk, &missing.path).unwrap(), Some(missing.topic_id));
+    }
+}

@@ -1,0 +1,89 @@
+//! A lack of descriptors passes, wherever it strikes.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use highwater::broker::{Acks, FetchError, ProduceError};
+use highwater::observe::Phase;
+use highwater::types::{Offset, Outcome, TransactionVersion};
+
+use crate::support::batches::batch;
+use crate::support::broker::{Node, now};
+use crate::support::transactions::Producer;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_sync_is_retried_and_nothing_is_visible_before_it_succeeds() {
+    let node = Node::new();
+    let life = node.start();
+    life.create("t", 1, &[("internal.segment.bytes", "100")]);
+    life.send_value("t", "first").await;
+    node.faults.no_descriptor_for_directory_sync.store(true, SeqCst);
+    // It begins a segment, whose name must be synced.
+    let record = batch(&[(b"second", now())], None);
+    let sent = life.send("t", 0, Acks::All, &record).await;
+    assert!(matches!(sent, Err(ProduceError::TimedOut)), "{sent:?}");
+    let sent = life.send("t", 0, Acks::All, &record).await;
+    assert!(matches!(sent, Err(ProduceError::Append(_))), "{sent:?}");
+    assert_eq!(life.synced_end("t", 0), Offset::new(1));
+    assert!(!life.is_offline());
+    node.faults.no_descriptor_for_directory_sync.store(false, SeqCst);
+    let waited = life.fetch(life.fetch_of("t", 0, 1), Some(1)).finish().await;
+    assert_eq!(waited[0].as_ref().unwrap().high_watermark, Offset::new(2));
+    assert_eq!(life.send_value("t", "third").await, Offset::new(2));
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_cannot_be_opened_is_reported_and_comes_back_by_itself() {
+    let (node, clock) = Node::in_frozen_time();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    life.send_value("t", "first").await;
+    life.stop().await;
+    let life = node.start();
+    life.broker.health.enter(Phase::Ready);
+    node.faults.no_descriptors.store(true, SeqCst);
+    assert_eq!(life.read("t", 0, 0).await.unwrap_err(), FetchError::Storage);
+    assert!(life.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
+    node.faults.no_descriptors.store(false, SeqCst);
+    clock.advance_ms(5_000);
+    life.broker.run_due_jobs();
+    assert_eq!(life.broker.health.why_not_ready(), None);
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_a_deleted_topic_is_removed_once_descriptors_are_back() {
+    let (node, clock) = Node::in_frozen_time();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    life.send_value("t", "first").await;
+    node.faults.no_descriptors.store(true, SeqCst);
+    life.delete("t");
+    for (are_lacking, left) in [(true, 1), (false, 0)] {
+        node.faults.no_descriptors.store(are_lacking, SeqCst);
+        clock.advance_ms(60_000);
+        life.broker.run_due_jobs();
+        assert_eq!(node.names("t-0").len(), left);
+    }
+    assert!(!life.is_offline());
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
+    let node = Node::new();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+    // Both attempts before the verification fail; a third one, by the append, would succeed.
+    for is_lacking in [true, true, false] {
+        let faults = std::sync::Arc::clone(&node.faults);
+        let set = move || faults.no_descriptor_for_directory_sync.store(is_lacking, SeqCst);
+        node.faults.before_directory_sync("t-0.", set);
+    }
+    let sent = producer.send(&life).await;
+    assert!(matches!(sent, Err(ProduceError::Open(_))), "{sent:?}");
+    producer.send(&life).await.unwrap();
+    producer.end(&life, Outcome::Commit).await;
+    life.stop().await;
+}
