@@ -16,10 +16,10 @@ USER highwater
 VOLUME /data
 EXPOSE 9092
 STOPSIGNAL SIGTERM
-# Settings as in Kafka's image: KAFKA_NUM_PARTITIONS=4 is num.partitions=4; what clients are told to connect to is
-# KAFKA_ADVERTISED_LISTENERS.
-ENV KAFKA_LISTENERS=PLAINTEXT://:9092 \
-    KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 \
-    KAFKA_LOG_DIRS=/data
+# These are defaults: a mounted properties file, KAFKA_* variables and flags all override them (docs/configuration.md).
+ENV HIGHWATER_DEFAULT_LISTENERS=PLAINTEXT://:9092 \
+    HIGHWATER_DEFAULT_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 \
+    HIGHWATER_DEFAULT_LOG_DIRS=/data
+# If no listener is on port 9092, set HIGHWATER_BROKER to the address that this check should use.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s CMD ["highwater", "topic", "list", "--timeout", "2"]
 ENTRYPOINT ["highwater"]

@@ -6,6 +6,7 @@
 
 mod directories;
 mod understanding;
+mod unenforced;
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::broker::{Broker, CloseError, OpenBroker};
-use crate::config::{BrokerSettings, Overrides, refuse_restart_only};
+use crate::config::BrokerSettings;
 use crate::env::{self, ByteBudget, Env, Shutdown};
 use crate::gateway::{BoundGateway, Gateway};
 use crate::kafka::network::{self, BindError, Server};
@@ -174,6 +175,7 @@ fn open_broker(
     shutdown: Shutdown,
 ) -> Result<Arc<Broker>, StartError> {
     let Claimed { settings, directories, failed, metadata } = understanding.claim(&env)?;
+    unenforced::warn(&settings, &metadata.image());
     let settings = with_overrides(&settings, &metadata.image());
     let budget = ByteBudget::new(settings.memory_bytes);
     Ok(Broker::open(OpenBroker {
@@ -233,9 +235,6 @@ fn with_overrides(settings: &BrokerSettings, image: &Image) -> BrokerSettings {
     let of_all_brokers = image.overrides(&ConfigResource::ClusterDefault);
     if of_this_broker.is_empty() && of_all_brokers.is_empty() {
         return settings.clone();
-    }
-    if let Err(left) = refuse_restart_only(&Overrides::new(), &of_this_broker) {
-        tracing::warn!("the metadata has settings of this broker that do not act: {left}");
     }
     settings.with_dynamic(&of_this_broker, &of_all_brokers)
 }

@@ -19,6 +19,9 @@ use golden::Golden;
 use highwater::env::{Random as _, SeededRandom};
 use tempfile::TempDir;
 
+/// The golden directories hold ACLs.
+const WITH_ACLS: &str = "--set=highwater.allow.unenforced.acls=true";
+
 fn highwater(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_highwater")).args(arguments).output().expect("it runs")
 }
@@ -314,7 +317,7 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
         };
         assert!(relative(&restored) == relative(&fresh), "as of {at_text}");
         succeed(&["dump", "--verify", text(&restored)]);
-        succeed(&["check", text(&restored)]);
+        succeed(&["check", WITH_ACLS, text(&restored)]);
     }
     let restored = work.path().join("early");
     let early = ["restore", text(&archive), "--data-dir", text(&restored), "--at", "2020-01-01"];
@@ -356,7 +359,7 @@ fn directories_are_archived_together_or_not_at_all() {
         assert_eq!(read(&a), read(Path::new(second)));
         assert!(!b.join(name).exists());
     }
-    succeed(&["check", text(&a), text(&b)]);
+    succeed(&["check", WITH_ACLS, text(&a), text(&b)]);
 }
 
 #[test]
@@ -375,7 +378,7 @@ fn a_node_of_kafkas_whose_metadata_has_a_directory_of_its_own_is_understood_and_
         succeed(&[&[verb, text(&archive)][..], &named].concat());
     }
     for [m, a, b] in [&found, &restored] {
-        let checked = highwater(&["check", text(m), text(a), text(b)]);
+        let checked = highwater(&["check", WITH_ACLS, text(m), text(a), text(b)]);
         let said = String::from_utf8(checked.stdout).expect("text");
         assert!(checked.status.success(), "{said}");
         assert!(said.contains("2 topics with 5 partitions, 2007 offsets"), "{said}");

@@ -62,6 +62,7 @@ impl Understanding {
             partition: log_directories.iter().find_map(|found| found.partitions().next()).cloned(),
         };
         let metadata = Understood::read(env.files.as_ref(), &found)?;
+        super::unenforced::refuse_acls(&settings, metadata.image())?;
         Ok(Self { settings, directories, metadata_alone, failed, metadata })
     }
 

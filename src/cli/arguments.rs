@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::config::{LoadError, Loaded, PropertiesFile, Sources, load};
+use crate::config::{
+    FILE_BYTES_MAX, LoadError, Loaded, PropertiesFile, Sources, load_with_host_name,
+};
 use crate::env::{self, FileSystem};
 
 /// Options of the broker.
@@ -17,7 +19,7 @@ pub struct BrokerArguments {
     /// Directory for the data; made if missing
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Kafka's server.properties
+    /// Kafka's server.properties; may be a pipe, such as /dev/stdin
     #[arg(long, short, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// One setting; may be repeated
@@ -48,12 +50,11 @@ impl BrokerArguments {
     /// The settings that these options, the environment and the properties file give.
     pub fn load(&self, files: &dyn FileSystem) -> Result<Loaded, SourcesError> {
         let file = self.config.as_deref().map(|path| read(files, path)).transpose()?;
-        Ok(load(Sources {
-            flags: self.flags(),
-            variables: env::variables(),
-            file,
-            host_name: env::host_name(),
-        })?)
+        let (flags, variables) = (self.flags(), env::variables());
+        let sources = Sources { flags, variables, file, host_name: env::host_name() };
+        let own = &sources.host_name;
+        let canonical = || env::canonical_host_name(own).unwrap_or_else(|| own.clone());
+        Ok(load_with_host_name(&sources, &canonical)?)
     }
 
     /// The options as settings; `--set` goes last and so decides.
@@ -87,6 +88,6 @@ fn read(files: &dyn FileSystem, path: &Path) -> Result<PropertiesFile, SourcesEr
         |e: io::Error| SourcesError::File { path: path.to_owned(), reason: e.to_string() };
     let missing =
         || SourcesError::File { path: path.to_owned(), reason: "there is no such file".to_owned() };
-    let bytes = files.read(path).map_err(unreadable)?.ok_or_else(missing)?;
+    let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(unreadable)?.ok_or_else(missing)?;
     Ok(PropertiesFile { path: path.to_owned(), bytes })
 }

@@ -167,8 +167,7 @@ fn write_row(out: &mut dyn Write, row: &Setting) -> io::Result<()> {
 
 fn set_on(row: &Setting) -> String {
     match row.scope {
-        Scope::Broker(Update::ReadOnly) => "the broker, at start".to_owned(),
-        Scope::Broker(Update::PerBroker) => "the broker, also while it runs".to_owned(),
+        Scope::Broker(Update::ReadOnly | Update::PerBroker) => "the broker, at start".to_owned(),
         Scope::Broker(Update::ClusterWide) => {
             "the broker, also while it runs, also for all brokers".to_owned()
         }
@@ -185,8 +184,13 @@ fn set_on(row: &Setting) -> String {
 
 fn check(arguments: &BrokerArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let loaded = arguments.load(&Disk).map_err(usage)?;
-    for note in &loaded.notes {
+    crate::observe::check_log_filter(&loaded.settings.log_level)
+        .map_err(|error| CommandError::Usage(format!("highwater.log.level: {error}")))?;
+    for note in loaded.notes.iter().filter(|note| !note.is_warning()) {
         writeln!(out, "{note}")?;
+    }
+    for warning in loaded.all_warnings() {
+        writeln!(out, "warning: {warning}")?;
     }
     Ok(writeln!(out, "the configuration is accepted")?)
 }

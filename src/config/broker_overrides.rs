@@ -1,6 +1,7 @@
 //! Checks of what people want to change on a running broker (Kafka's `DynamicBrokerConfig.validate`).
 
-use super::broker_settings::{Conflict, per_ip_overrides};
+use super::broker_settings::Conflict;
+use super::connection_limits;
 use super::layers::{Layers, Overrides, StaticValues};
 use super::setting::{Scope, Update};
 use super::table;
@@ -76,7 +77,7 @@ pub fn validate_broker_overrides(
     }
     let none = Overrides::new();
     let layers = Layers { broker: overrides, cluster: &none, statics };
-    per_ip_overrides(layers)
+    connection_limits::checked(layers)
         .map_err(|Conflict { key, reason }| InvalidBrokerOverride::Unusable { key, reason })?;
     if TopicSettings::resolve(layers, &none).retention_ms == 0 {
         return Err(InvalidBrokerOverride::Retention);

@@ -12,6 +12,7 @@ use super::group_overrides::check_group_bounds;
 use super::layers::{Layers, Overrides, StaticValues};
 use super::listeners::{self, WrongListeners};
 use super::topic_settings::TopicSettings;
+use super::{connection_limits, paths, unsupported};
 use crate::types::BrokerId;
 
 /// When an acks=all append is acknowledged (`highwater.durability`).
@@ -130,14 +131,16 @@ impl Default for BrokerSettings {
 
 impl BrokerSettings {
     /// The settings that `layers` give.
-    pub(super) fn resolve(layers: Layers<'_>, host_name: &str) -> Result<Self, Conflict> {
-        check_roles(layers)?;
-        check_group_bounds(layers)?;
+    pub(super) fn resolve(
+        layers: Layers<'_>,
+        host_name: &dyn Fn() -> String,
+    ) -> Result<Self, Conflict> {
+        check_together(layers)?;
         Ok(Self {
             listeners: listeners::resolve(layers, host_name)?,
-            max_connections_per_ip_overrides: per_ip_overrides(layers)?,
+            max_connections_per_ip_overrides: connection_limits::checked(layers)?,
             node_id: node_id(layers)?,
-            node_id_given: NODE_ID_KEYS.iter().any(|key| layers.statics.get(key).is_some()),
+            node_id_given: is_node_id_given(layers),
             cluster_id: layers.text("highwater.cluster.id"),
             broker_rack: layers.text("broker.rack"),
             metadata_log_dir: metadata_log_dir(layers),
@@ -217,7 +220,7 @@ impl BrokerSettings {
         Self {
             max_connections: layers.size("max.connections"),
             max_connections_per_ip: layers.size("max.connections.per.ip"),
-            max_connections_per_ip_overrides: per_ip_overrides(layers).unwrap_or_default(),
+            max_connections_per_ip_overrides: connection_limits::usable(layers),
             max_connection_creation_rate: creation_rate(layers),
             listener_creation_rates: listener_creation_rates(&self.listeners, layers),
             producer_id_expiration_ms: layers.number("producer.id.expiration.ms"),
@@ -238,6 +241,20 @@ impl From<WrongListeners> for Conflict {
 
 fn millis(layers: Layers<'_>, name: &str) -> Duration {
     Duration::from_millis(u64::try_from(layers.number(name)).unwrap_or(0))
+}
+
+/// The checks that yield no value.
+fn check_together(layers: Layers<'_>) -> Result<(), Conflict> {
+    check_roles(layers)?;
+    let node = is_node_id_given(layers).then(|| node_id(layers)).transpose()?;
+    unsupported::check_single_node(layers, node)?;
+    unsupported::check_authorizer(layers)?;
+    paths::check(layers)?;
+    check_group_bounds(layers)
+}
+
+fn is_node_id_given(layers: Layers<'_>) -> bool {
+    NODE_ID_KEYS.iter().any(|key| layers.statics.get(key).is_some())
 }
 
 fn check_roles(layers: Layers<'_>) -> Result<(), Conflict> {
@@ -329,30 +346,6 @@ fn listener_creation_rates(listeners: &[Listener], layers: Layers<'_>) -> Vec<u3
     listeners.iter().map(rate).collect()
 }
 
-/// `max.connections.per.ip.overrides`.
-pub(super) fn per_ip_overrides(layers: Layers<'_>) -> Result<HashMap<IpAddr, usize>, Conflict> {
-    const KEY: &str = "max.connections.per.ip.overrides";
-    let text = layers.text(KEY).unwrap_or_default();
-    let parse = |entry: &str| {
-        let (ip, count) = entry.rsplit_once(':')?;
-        let ip = ip.trim_matches(['[', ']']);
-        Some((ip.parse().ok()?, count.trim().parse().ok()?))
-    };
-    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
-    entries
-        .map(|entry| {
-            parse(entry).ok_or_else(|| {
-                conflict(
-                    KEY,
-                    &format!(
-                        "`{entry}` is no pair of an IP address and a count, such as 10.0.0.1:100"
-                    ),
-                )
-            })
-        })
-        .collect()
-}
-
 fn validation(layers: Layers<'_>) -> Validation {
     match layers.text("highwater.validation").as_deref() {
         Some("fast") => Validation::Fast,
@@ -366,6 +359,12 @@ fn topic_defaults(layers: Layers<'_>) -> Result<TopicSettings, Conflict> {
         return Err(conflict(
             "log.retention.ms",
             "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
+        ));
+    }
+    if settings.min_compaction_lag_ms > settings.max_compaction_lag_ms {
+        return Err(conflict(
+            "log.cleaner.min.compaction.lag.ms",
+            "it exceeds log.cleaner.max.compaction.lag.ms, so no topic could be created",
         ));
     }
     Ok(settings)

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::layers::{Layers, Overrides, Source};
 use super::load::shown;
-use super::setting::{Kind, Setting, Status};
+use super::setting::{Kind, Scope, Setting, Status, Update};
 use super::table;
 use super::value::Value;
 
@@ -91,7 +91,11 @@ fn group_setting(
 
 /// All settings of the broker.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
+    let listed = |row: &&Setting| {
+        !table::AUTHORIZER_SETTINGS.contains(&row.name) || layers.all(row).len() > 1
+    };
     table::broker_settings()
+        .filter(listed)
         .map(|row| described(row, layers.value(row), broker_synonyms(layers, row.name)))
         .chain(beyond_the_table(layers, layers.broker.keys().chain(layers.cluster.keys())))
         .collect()
@@ -196,6 +200,9 @@ fn synonym(row: &'static Setting, value: &Value, source: Source) -> Synonym {
 pub fn status_text(row: &Setting) -> &'static str {
     match row.status {
         Status::Acts if row.is_own() => "acts",
+        Status::Acts if row.scope == Scope::Broker(Update::PerBroker) => {
+            "acts at start; unlike in Kafka, a change while the broker runs is refused"
+        }
         Status::Acts => "acts as in Kafka",
         Status::Later => "known; what it controls is not built yet",
         Status::NotHere => "accepted; what it controls does not exist in Highwater",

@@ -48,12 +48,20 @@ pub struct StaticValue {
 
 /// What the broker was started with; only settings of the table.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct StaticValues(pub(super) BTreeMap<&'static str, StaticValue>);
+pub struct StaticValues {
+    values: BTreeMap<&'static str, StaticValue>,
+    /// What loading these values warned about.
+    pub(super) warnings: Vec<String>,
+}
 
 impl StaticValues {
     /// What was given for a setting.
     pub fn get(&self, name: &str) -> Option<&StaticValue> {
-        self.0.get(name)
+        self.values.get(name)
+    }
+
+    pub(super) fn insert(&mut self, name: &'static str, value: Value, origin: Origin) {
+        self.values.insert(name, StaticValue { value, origin });
     }
 }
 

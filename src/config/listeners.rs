@@ -24,7 +24,7 @@ const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 /// to. Listeners on all addresses that are not advertised under a name get `host_name`, as in Kafka.
 pub(super) fn resolve(
     layers: Layers<'_>,
-    host_name: &str,
+    host_name: &dyn Fn() -> String,
 ) -> Result<Vec<Listener>, WrongListeners> {
     let controllers = upper_case(layers.list("controller.listener.names"));
     let bound = endpoints("listeners", &layers.list("listeners"))?;
@@ -48,12 +48,20 @@ pub(super) fn resolve(
     Ok(listeners)
 }
 
-fn listener(bound: Endpoint, advertised: &[Endpoint], host_name: &str) -> Listener {
+/// The same names and ports on the wildcard address; `None` if there are none or one is invalid.
+pub(super) fn on_all_addresses(advertised: &[String]) -> Option<Vec<String>> {
+    let wildcard = |text: &String| {
+        endpoint(text).map(|Endpoint { name, port, .. }| format!("{name}://0.0.0.0:{port}"))
+    };
+    advertised.iter().map(wildcard).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
+}
+
+fn listener(bound: Endpoint, advertised: &[Endpoint], host_name: &dyn Fn() -> String) -> Listener {
     let told = advertised.iter().find(|endpoint| endpoint.name == bound.name);
     let host = told.map_or(&bound.host, |endpoint| &endpoint.host);
     let everywhere = matches!(host.as_str(), "" | "0.0.0.0" | "::");
     Listener {
-        advertised_host: if everywhere { host_name.to_owned() } else { host.clone() },
+        advertised_host: if everywhere { host_name() } else { host.clone() },
         advertised_port: told.map_or(0, |endpoint| endpoint.port),
         name: bound.name,
         host: bound.host,

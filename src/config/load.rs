@@ -1,16 +1,16 @@
-//! From what people wrote to the settings in force: flags before environment before properties file before defaults.
+//! From the sources to the settings in force: merge (`sources`), replace placeholders
+//! (`providers`), parse each value, check the values together, collect warnings.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
 use super::broker_settings::{BrokerSettings, Conflict};
-use super::environment::setting_of_variable;
-use super::layers::{Layers, Origin, StaticValue, StaticValues};
-use super::properties;
+use super::layers::{Layers, Origin, StaticValues};
+use super::providers::{Providers, Unresolved, is_provider_key};
 use super::setting::{Kind, Setting, Status};
-use super::table;
+use super::sources::{self, Assignment, Author};
 use super::value::Value;
+use super::{paths, table, unsupported};
 
 /// What people wrote.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +41,20 @@ pub struct Loaded {
     pub settings: BrokerSettings,
     /// To be logged once.
     pub notes: Vec<Note>,
+}
+
+impl Loaded {
+    /// Warnings about single settings, to be logged once in addition to [`Loaded::notes`].
+    #[doc(hidden)]
+    pub fn warnings(&self) -> &[String] {
+        &self.settings.statics.warnings
+    }
+
+    /// The notes that are warnings, then [`Loaded::warnings`].
+    pub(crate) fn all_warnings(&self) -> Vec<String> {
+        let notes = self.notes.iter().filter(|note| note.is_warning()).map(ToString::to_string);
+        notes.chain(self.warnings().iter().cloned()).collect()
+    }
 }
 
 /// Something that was given and does not do what its author may expect.
@@ -82,13 +96,14 @@ impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown { key, origin, similar: Some(similar) } => {
+                let key = key.escape_debug();
                 write!(f, "{origin}: there is no setting {key}; did you mean {similar}?")
             }
             Self::Unknown { key, origin, similar: None } => {
-                write!(f, "{origin}: there is no setting {key}")
+                write!(f, "{origin}: there is no setting {}", key.escape_debug())
             }
             Self::Twice { key, origin } => {
-                write!(f, "{origin}: {key} is given again; this value counts")
+                write!(f, "{origin}: {} is given again; this value counts", key.escape_debug())
             }
             Self::Later(keys) => {
                 write!(f, "known, but what they control is not built yet: {}", keys.join(", "))
@@ -126,7 +141,7 @@ impl fmt::Display for Problem {
         if let Some(origin) = &self.origin {
             write!(f, "{origin}: ")?;
         }
-        write!(f, "{}: {}", self.key, self.reason)?;
+        write!(f, "{}: {}", self.key.escape_debug(), self.reason)?;
         if self.accepted.is_empty() {
             return Ok(());
         }
@@ -134,161 +149,167 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Takes the sources together.
+/// Takes the sources together. Blocks if a value refers to a config provider's file or a host.
 pub fn load(sources: Sources) -> Result<Loaded, LoadError> {
-    let mut gathering = Gathering::default();
-    match &sources.file {
-        Some(file) => gathering.file(file),
-        None => gathering.own_start(),
-    }
-    gathering.variables(&sources.variables);
-    gathering.flags(&sources.flags);
-    gathering.finish(&sources.host_name)
+    let name = if sources.host_name.is_empty() { "localhost" } else { &sources.host_name };
+    load_with_host_name(&sources, &|| name.to_owned())
 }
 
-/// Values and findings while the sources are read, the weakest source first.
+/// As [`load`]; `host_name` is called only if a listener needs it, since it may query DNS.
+pub(crate) fn load_with_host_name(
+    sources: &Sources,
+    host_name: &dyn Fn() -> String,
+) -> Result<Loaded, LoadError> {
+    let mut findings = Findings::default();
+    let assignments = sources::merge(sources, &mut findings);
+    let mut loader = Loader {
+        providers: Providers::new(&assignments, &sources.variables),
+        values: StaticValues::default(),
+        provided: Vec::new(),
+        later: Vec::new(),
+        not_here: Vec::new(),
+        findings,
+    };
+    assignments.iter().for_each(|assignment| loader.assign(assignment));
+    loader.derive_listeners(&assignments);
+    loader.finish(host_name)
+}
+
+/// What there is to report about a configuration.
 #[derive(Default)]
-struct Gathering {
-    values: StaticValues,
+pub(super) struct Findings {
     problems: Vec<Problem>,
-    notes: Vec<Note>,
+    pub(super) notes: Vec<Note>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn refuse(&mut self, origin: Origin, key: &str, reason: String) {
+        let (origin, key) = (Some(origin), key.to_owned());
+        self.problems.push(Problem { origin, key, reason, accepted: String::new() });
+    }
+
+    /// `text` continues a sentence that begins with the key.
+    pub(super) fn warn(&mut self, origin: &Origin, key: &str, text: &str) {
+        self.warnings.push(format!("{origin}: {} {text}", key.escape_debug()));
+    }
+}
+
+/// Prefixes of Kafka's settings for single listeners and plug-ins, which have no rows.
+const PLUG_IN_PREFIXES: [&str; 3] = ["listener.name.", "rsm.config.", "rlmm.config."];
+
+/// Shorter parts of a provided value are not hidden in messages: they would match ordinary words.
+const SECRET_BYTES_MIN: usize = 4;
+
+/// Turns assignments into checked values.
+struct Loader<'a> {
+    providers: Providers<'a>,
+    values: StaticValues,
+    /// The values that came from config providers. They may be secrets.
+    provided: Vec<String>,
     later: Vec<String>,
     not_here: Vec<String>,
+    findings: Findings,
 }
 
-/// What takes the place of Kafka's default when there is no properties file.
-const OWN_START: &[(&str, &str)] = &[
-    ("group.initial.rebalance.delay.ms", "0"),
-    ("listeners", "PLAINTEXT://127.0.0.1:9092"),
-    ("log.dirs", "./highwater-data"),
-    ("offsets.topic.replication.factor", "1"),
-    ("share.coordinator.state.topic.min.isr", "1"),
-    ("share.coordinator.state.topic.replication.factor", "1"),
-    ("socket.receive.buffer.bytes", "-1"),
-    ("transaction.state.log.min.isr", "1"),
-    ("transaction.state.log.replication.factor", "1"),
-];
-
-impl Gathering {
-    fn own_start(&mut self) {
-        for (key, text) in OWN_START {
-            self.set(key, text, Origin::OwnStart);
-        }
-    }
-
-    fn file(&mut self, file: &PropertiesFile) {
-        let origin = |line| Origin::File { path: file.path.clone(), line };
-        let entries = match properties::parse(&file.bytes) {
-            Ok(entries) => entries,
-            Err(e) => {
-                let reason =
-                    "malformed \\uXXXX escape; a backslash in a value is written \\\\".to_owned();
-                return self.problem(Some(origin(e.line)), "properties", reason, String::new());
-            }
-        };
-        let mut lines: BTreeMap<&str, usize> = BTreeMap::new();
-        for entry in &entries {
-            if lines.insert(&entry.key, entry.line).is_some() {
-                self.notes.push(Note::Twice { key: entry.key.clone(), origin: origin(entry.line) });
-            }
-        }
-        for entry in entries.iter().filter(|entry| lines[entry.key.as_str()] == entry.line) {
-            self.give(&entry.key, &entry.value, origin(entry.line));
-        }
-    }
-
-    fn variables(&mut self, variables: &[(String, String)]) {
-        for (name, text) in variables {
-            if let Some(key) = setting_of_variable(name) {
-                self.give(&key, text, Origin::Variable(name.clone()));
-            }
-        }
-    }
-
-    fn flags(&mut self, flags: &[(String, String)]) {
-        for (key, text) in flags {
-            if table::broker(key).is_none() {
-                let hint =
-                    similar(key).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-                self.problem(
-                    Some(Origin::Flag),
-                    key,
-                    format!("there is no such setting{hint}"),
-                    String::new(),
-                );
-            } else {
-                self.give(key, text, Origin::Flag);
-            }
-        }
-    }
-
-    /// Takes a value from people: sets it and notes what they should know.
-    fn give(&mut self, key: &str, text: &str, origin: Origin) {
+impl Loader<'_> {
+    fn assign(&mut self, assignment: &Assignment) {
+        let Assignment { key, text, origin, author } = assignment;
         let Some(setting) = table::broker(key) else {
-            return self.unknown(key, origin);
+            return self.without_row(key, origin);
         };
-        match setting.status {
-            Status::Acts => {}
-            Status::Later => self.later.push(key.to_owned()),
-            Status::NotHere => self.not_here.push(key.to_owned()),
+        match (author, setting.status) {
+            (Author::Default, _) | (_, Status::Acts) => {}
+            (_, Status::Later) => self.later.push(key.clone()),
+            (_, Status::NotHere) => self.not_here.push(key.clone()),
         }
-        self.set(key, text, origin);
-    }
-
-    fn set(&mut self, key: &str, text: &str, origin: Origin) {
-        let setting = table::broker(key).expect("the caller looked it up");
-        match setting.parse(text) {
-            Ok(value) => {
-                self.values.0.insert(setting.name, StaticValue { value, origin });
+        let parsed = match self.providers.resolve(text) {
+            Ok(None) => setting.parse(text).map_err(|error| error.to_string()),
+            Ok(Some(provided)) => {
+                let parsed = setting.parse(&provided);
+                self.provided.push(provided);
+                parsed.map_err(|_| "the value from the config provider is invalid".to_owned())
             }
-            Err(e) => self.problem(Some(origin), key, e.to_string(), accepted(setting)),
+            Err(Unresolved { placeholder, reason }) => {
+                // What looks like a placeholder may be part of a password.
+                let shown = if setting.is_sensitive() { "a placeholder" } else { placeholder };
+                let reason = format!("{} cannot be resolved: {reason}", shown.escape_debug());
+                return self.findings.refuse(origin.clone(), key, reason);
+            }
+        };
+        match parsed {
+            Ok(value) => self.values.insert(setting.name, value, origin.clone()),
+            Err(reason) => self.findings.problems.push(Problem {
+                origin: Some(origin.clone()),
+                key: key.clone(),
+                reason,
+                accepted: accepted(setting),
+            }),
         }
     }
 
-    fn unknown(&mut self, key: &str, origin: Origin) {
-        // Settings of single listeners and of plug-ins are Kafka's, but have no row of their own.
-        if ["listener.name.", "rsm.config.", "rlmm.config."]
-            .iter()
-            .any(|prefix| key.starts_with(prefix))
-        {
-            return self.not_here.push(key.to_owned());
+    fn without_row(&mut self, key: &str, origin: &Origin) {
+        if is_provider_key(key) {
+            if !self.providers.uses(key) {
+                let text = "has no effect: it belongs to no supported provider in config.providers";
+                self.findings.warn(origin, key, text);
+            }
+        } else if *origin == Origin::Flag {
+            let hint = similar(key).map(|name| format!("; did you mean {name}?"));
+            let reason = format!("there is no such setting{}", hint.unwrap_or_default());
+            self.findings.refuse(Origin::Flag, key, reason);
+        } else if PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
+            self.not_here.push(key.escape_debug().to_string());
+            let text = "has no effect: settings of single listeners and plug-ins are not supported";
+            self.findings.warn(origin, key, text);
+        } else {
+            if key == "zookeeper.connect" {
+                let text = "has no effect: this node runs standalone and joins no other brokers";
+                self.findings.warn(origin, key, text);
+            }
+            let (similar, origin) = (similar(key), origin.clone());
+            self.findings.notes.push(Note::Unknown { key: key.to_owned(), origin, similar });
         }
-        self.notes.push(Note::Unknown { key: key.to_owned(), origin, similar: similar(key) });
     }
 
-    fn problem(&mut self, origin: Option<Origin>, key: &str, reason: String, accepted: String) {
-        self.problems.push(Problem { origin, key: key.to_owned(), reason, accepted });
+    fn derive_listeners(&mut self, assignments: &[Assignment]) {
+        let advertised = Layers::of_statics(&self.values).list("advertised.listeners");
+        if let Some((listeners, origin)) = sources::derived_listeners(assignments, &advertised) {
+            self.values.insert("listeners", Value::List(listeners), origin);
+        }
     }
 
-    fn finish(mut self, host_name: &str) -> Result<Loaded, LoadError> {
-        for (keys, note) in
-            [(&mut self.later, Note::Later as fn(_) -> _), (&mut self.not_here, Note::NotHere)]
+    fn finish(mut self, host_name: &dyn Fn() -> String) -> Result<Loaded, LoadError> {
+        let resolved = BrokerSettings::resolve(Layers::of_statics(&self.values), host_name);
+        let mut settings = match resolved.map_err(|conflict| self.conflict(conflict)) {
+            Ok(settings) if self.findings.problems.is_empty() => settings,
+            Ok(_) | Err(()) => return Err(LoadError { problems: self.findings.problems }),
+        };
+        for (mut keys, note) in
+            [(self.later, Note::Later as fn(_) -> _), (self.not_here, Note::NotHere)]
         {
             keys.sort();
-            keys.dedup();
-            if !keys.is_empty() {
-                self.notes.push(note(std::mem::take(keys)));
-            }
+            self.findings.notes.extend((!keys.is_empty()).then(|| note(keys)));
         }
-        let host_name = if host_name.is_empty() { "localhost" } else { host_name };
-        let resolved = BrokerSettings::resolve(Layers::of_statics(&self.values), host_name);
-        match resolved {
-            Ok(settings) if self.problems.is_empty() => Ok(Loaded { settings, notes: self.notes }),
-            Ok(_) => Err(LoadError { problems: self.problems }),
-            Err(conflict) => {
-                self.conflict(conflict);
-                Err(LoadError { problems: self.problems })
-            }
-        }
+        paths::warn(Layers::of_statics(&self.values), &mut self.findings);
+        unsupported::warn(&settings, &mut self.findings);
+        self.values.warnings = self.findings.warnings;
+        settings.statics = self.values.into();
+        Ok(Loaded { settings, notes: self.findings.notes })
     }
 
     /// A conflict that follows from a value already refused is not worth a line of its own.
-    fn conflict(&mut self, Conflict { key, reason }: Conflict) {
-        if self.problems.iter().any(|problem| problem.key == key) {
+    fn conflict(&mut self, Conflict { key, mut reason }: Conflict) {
+        if self.findings.problems.iter().any(|problem| problem.key == key) {
             return;
         }
+        let parts = self.provided.iter().flat_map(|value| value.split(',')).map(str::trim);
+        for part in parts.filter(|part| part.len() >= SECRET_BYTES_MIN) {
+            reason = reason.replace(part, "[hidden]");
+        }
         let origin = self.values.get(key).map(|given| given.origin.clone());
-        self.problem(origin, key, reason, String::new());
+        let (key, accepted) = (key.to_owned(), String::new());
+        self.findings.problems.push(Problem { origin, key, reason, accepted });
     }
 }
 

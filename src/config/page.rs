@@ -11,10 +11,7 @@ const HEAD: &str = "\
 
 Made from the table in `src/config/table`; `highwater config explain KEY` says the same and what is in force.
 
-Flags go before the environment, that before the properties file, that before defaults. The file is Kafka's
-`server.properties`, unchanged. In the environment a setting is `KAFKA_` or, for those that start with `highwater.`,
-`HIGHWATER_` and its name in upper case: `_` for a dot, `__` for an underscore, `___` for a hyphen. Unknown keys in a file or
-the environment are warned about; a wrong value, and an unknown key on the command line, refuse to start.
+[Configuration](configuration.md) describes the sources of settings, their precedence and what is refused.
 
 Kafka's settings take plain numbers. Those of Highwater also take units: `64KiB`, `256MiB`, `2GiB`; `500ms`, `30s`, `5m`.
 
@@ -27,6 +24,8 @@ What each setting does here:
 - **acts**: as in Kafka.
 - **later**: it is checked and shown, what it controls is not built yet.
 - **no**: it is accepted, what it controls does not exist in Highwater.
+
+A setting of the last two kinds is named in a warning at start if its value would make a difference in Kafka.
 ";
 
 /// The page.
@@ -63,7 +62,7 @@ fn resource_row(page: &mut String, row: &Setting) {
 fn broker_row(page: &mut String, row: &Setting) {
     let update = match row.scope {
         Scope::Broker(Update::ReadOnly) | Scope::Topic { .. } | Scope::Group { .. } => "no",
-        Scope::Broker(Update::PerBroker) => "on one broker",
+        Scope::Broker(Update::PerBroker) => "no (only in Kafka)",
         Scope::Broker(Update::ClusterWide) => "yes",
     };
     line(page, row, update);

@@ -1,10 +1,13 @@
 //! Java's `.properties` syntax as `java.util.Properties.load` reads it: `=`, `:` or white space after the key, comments with
 //! `#` and `!`, continuation lines, `\t \n \r \f \uXXXX` escapes.
 //!
-//! Java reads the bytes as Latin-1. A file that is UTF-8 is read as such here, any other as Latin-1.
+//! Unlike Java, this detects the encoding (see `encoding`) and takes no-break and zero-width
+//! spaces, which come with text copied from web pages, for white space.
 
 use std::iter::Peekable;
 use std::str::Chars;
+
+use super::encoding;
 
 /// One entry of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,27 +28,51 @@ pub struct MalformedEscape {
     pub line: usize,
 }
 
-/// The entries of a file in their order, duplicates included.
-pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, MalformedEscape> {
-    let text = decode(bytes);
-    let lines = logical_lines(&text);
-    lines
-        .into_iter()
-        .map(|(line, text)| {
-            entry(&text).ok_or(MalformedEscape { line }).map(|(key, value)| Property {
-                key,
-                value,
-                line,
-            })
-        })
-        .collect()
+/// An entry, with signs that its backslashes were not meant as escapes.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) property: Property,
+    /// A backslash stands before a letter or digit that it does not escape, as in `..\data`.
+    pub(super) has_dropped_backslash: bool,
+    /// The line ends with a backslash and white space.
+    pub(super) has_broken_continuation: bool,
 }
 
-fn decode(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-        Err(_) => bytes.iter().map(|&b| char::from(b)).collect(),
+/// The entries of a file in their order, duplicates included.
+pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, MalformedEscape> {
+    let decoded = encoding::decode(bytes).map(|decoded| decoded.text);
+    let text = decoded.unwrap_or_else(|_| encoding::decode_narrow(bytes));
+    entries(&text).map(|entry| entry.map(|entry| entry.property).map_err(|(e, _)| e)).collect()
+}
+
+/// As [`parse`], for decoded text. An error comes with the key, if that much could be read.
+pub(super) fn entries(
+    text: &str,
+) -> impl Iterator<Item = Result<Entry, (MalformedEscape, Option<String>)>> {
+    logical_lines(text).into_iter().map(|(line, text)| {
+        let (key, value) = entry(&text).map_err(|key| (MalformedEscape { line }, key))?;
+        Ok(Entry {
+            property: Property { key, value, line },
+            has_dropped_backslash: has_dropped_backslash(&text),
+            has_broken_continuation: continued(text.trim_end_matches(is_blank)).is_some(),
+        })
+    })
+}
+
+/// Removes white space, including the invisible kinds, from both ends.
+pub(super) fn trim(text: &str) -> &str {
+    text.trim_matches(is_blank)
+}
+
+fn has_dropped_backslash(line: &str) -> bool {
+    let mut chars = line.chars();
+    let is_plain = |c: char| c.is_alphanumeric() && !matches!(c, 't' | 'n' | 'r' | 'f' | 'u');
+    while let Some(c) = chars.next() {
+        if c == '\\' && chars.next().is_some_and(is_plain) {
+            return true;
+        }
     }
+    false
 }
 
 /// Joins continued lines and drops comments and blank lines; each with the number of its first line.
@@ -82,19 +109,22 @@ fn continued(line: &str) -> Option<&str> {
 }
 
 fn is_blank(c: char) -> bool {
-    matches!(c, ' ' | '\t' | '\u{c}')
+    // Zero-width space, word joiner, byte order mark, and the end-of-file mark of DOS.
+    c.is_whitespace() || matches!(c, '\u{200b}' | '\u{2060}' | '\u{feff}' | '\u{1a}')
 }
 
-/// Splits key and value; `None` for a malformed escape.
-fn entry(line: &str) -> Option<(String, String)> {
+/// Splits key and value; for a malformed escape, fails with the key if that is intact.
+fn entry(line: &str) -> Result<(String, String), Option<String>> {
     let mut rest = line.chars().peekable();
-    let key = unescape_until(&mut rest, |c| is_blank(c) || c == '=' || c == ':')?;
+    let key = unescape_until(&mut rest, |c| is_blank(c) || c == '=' || c == ':').ok_or(None)?;
     skip_blanks(&mut rest);
     if rest.next_if(|&c| c == '=' || c == ':').is_some() {
         skip_blanks(&mut rest);
     }
-    let value = unescape_until(&mut rest, |_| false)?;
-    Some((key, value))
+    match unescape_until(&mut rest, |_| false) {
+        Some(value) => Ok((key, value)),
+        None => Err(Some(key)),
+    }
 }
 
 fn skip_blanks(rest: &mut Peekable<Chars<'_>>) {

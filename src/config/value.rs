@@ -1,5 +1,6 @@
 //! Values: from text as Kafka's `ConfigDef.parseType` reads it, back to text as `ConfigDef.convertToString` writes it.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use super::setting::{Kind, Setting};
@@ -95,6 +96,7 @@ impl Setting {
     fn parse_list(&self, text: &str) -> Result<Value, InvalidValue> {
         let needs_one = self.valid == Valid::NonEmptyList;
         let mut list: Vec<String> = Vec::new();
+        let mut seen = HashSet::new();
         for part in text.split(',').map(str::trim).filter(|_| !text.is_empty()) {
             if part.is_empty() && needs_one {
                 continue;
@@ -102,7 +104,7 @@ impl Setting {
             if part.is_empty() {
                 return Err(InvalidValue::EmptyEntry { name: self.name.to_owned() });
             }
-            if !list.iter().any(|seen| seen == part) {
+            if seen.insert(part) {
                 list.push(part.to_owned());
             }
         }

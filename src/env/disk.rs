@@ -91,6 +91,13 @@ impl FileSystem for Disk {
         }
     }
 
+    fn read_stream(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        match super::read_to_end(path, bytes_max) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
     fn probe_lock(&self, path: &Path) -> Result<(), LockError> {
         let to_error = |source| LockError::Io { path: path.to_owned(), source };
         let file = match fs::File::open(path) {

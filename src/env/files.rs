@@ -127,6 +127,15 @@ pub trait FileSystem: Send + Sync + Debug {
         }
     }
 
+    /// As [`FileSystem::read`], for a file that may be a pipe. More than `bytes_max` is an error.
+    #[doc(hidden)]
+    fn read_stream(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        match self.stat(path)? {
+            Some(stat) if stat.len_bytes > bytes_max => Err(io::ErrorKind::FileTooLarge.into()),
+            _ => self.read(path),
+        }
+    }
+
     /// Removes a file that may be gone already.
     fn remove_if_there(&self, path: &Path) -> io::Result<()> {
         match self.remove_file(path) {

@@ -7,6 +7,7 @@ mod budget;
 mod clock;
 mod disk;
 mod files;
+mod inputs;
 mod memory;
 mod no_room;
 mod overlay;
@@ -25,10 +26,13 @@ pub use files::{
     Cached, DirEntry, DiskSpace, EntryKind, File, FileLock, FileStat, FileSystem, LockError,
     OpenMode, write_atomically,
 };
+pub(crate) use inputs::{canonical_host_name, read_to_end, real_path, resolve_host};
 pub use memory::{bound_allocator, give_memory_back, memory_limit};
 pub(crate) use no_room::is_out_of_descriptors;
 pub use no_room::{is_no_room, is_of_a_name};
 pub use overlay::{Change, Overlay};
+#[doc(hidden)]
+pub use process::is_hangup_ignored;
 pub use process::{
     ProcessUsage, descriptor_limit, host_name, process_usage, raise_descriptor_limit, variables,
     voluntary_switches,

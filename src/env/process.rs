@@ -6,11 +6,21 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-/// The environment. Variables that are not UTF-8 are left out: no setting has such a name or value.
+/// The environment. Bytes that are not UTF-8 become U+FFFD, so that a setting with such a value
+/// is refused rather than missed.
 pub fn variables() -> Vec<(String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
+}
+
+/// Whether SIGHUP is ignored, as it is under `nohup`. Call it before installing a handler.
+#[doc(hidden)]
+pub fn is_hangup_ignored() -> bool {
+    // SAFETY: sigaction is a plain C struct for which all zeros is a valid value.
+    let mut current: libc::sigaction = unsafe { std::mem::zeroed() };
+    // SAFETY: without a new action the call only fills `current`, which outlives it.
+    let status = unsafe { libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut current) };
+    status == 0 && current.sa_sigaction == libc::SIG_IGN
 }
 
 /// The name that this host has for itself.

@@ -103,7 +103,9 @@ fn unknown_features(image: &Image) -> Option<String> {
 fn tiered_topics(image: &Image) -> Option<String> {
     let is_tiered = |topic: &&Topic| {
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-        overrides.get("remote.storage.enable").is_some_and(|value| value == "true")
+        overrides
+            .get("remote.storage.enable")
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
     let tiered: BTreeSet<&str> = topics(image).filter(is_tiered).map(|t| t.name.as_str()).collect();
     (!tiered.is_empty()).then(|| {

@@ -52,11 +52,23 @@ pub enum LastStop {
     Unclean,
 }
 
+fn lock_failure(error: &LockError) -> &'static str {
+    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
+    match error {
+        LockError::Held { .. } => "is in use",
+        LockError::Io { source, .. } => match source.kind() {
+            PermissionDenied => "is not writable by this user",
+            ReadOnlyFilesystem => "is on a read-only file system",
+            _ => "cannot be locked",
+        },
+    }
+}
+
 /// Why a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenDirectoryError {
     /// Another process has it, or the lock file cannot be made.
-    #[error("the log directory {} is in use or cannot be locked: {source}", .directory.display())]
+    #[error("the log directory {} {}: {source}", .directory.display(), lock_failure(.source))]
     Lock {
         /// The directory.
         directory: PathBuf,

@@ -26,7 +26,7 @@ fn taken(fixture: &str) -> (Node, Value) {
         Some(groups) => groups.clone(),
         None => expected["afterKafkaStart"]["answers"]["groups"].clone(),
     };
-    let node = Node { directories: directory.into(), ..Node::new() };
+    let node = Node::taking_over(directory);
     if fixture.starts_with("killed") {
         // What is not opened here stays as the kill left it, with Kafka's preallocated indexes.
         node.directories.are_spoilt();

@@ -34,7 +34,7 @@ fn taken(fixture: &str) -> (Node, BTreeMap<String, Value>) {
     };
     let transactions = transactions.as_object().expect("transactions").iter();
     let transactions = transactions.map(|(id, told)| (id.clone(), told.clone())).collect();
-    let node = Node { directories: directory.into(), ..Node::new() };
+    let node = Node::taking_over(directory);
     if fixture.starts_with("killed") {
         // What is not opened here stays as the kill left it, with Kafka's preallocated indexes.
         node.directories.are_spoilt();

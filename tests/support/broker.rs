@@ -74,6 +74,14 @@ impl Node {
         self.directories.path()
     }
 
+    /// One on a directory that Kafka left, which may hold ACLs.
+    pub fn taking_over(directory: tempfile::TempDir) -> Self {
+        use highwater::config::{Sources, load};
+        let flags = vec![("highwater.allow.unenforced.acls".to_owned(), "true".to_owned())];
+        let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
+        Self { directories: directory.into(), settings, ..Self::new() }
+    }
+
     /// One with so many log directories.
     pub fn with_directories(count: usize) -> Self {
         Self { directories: DataDirectories::several(count), ..Self::new() }

@@ -146,7 +146,8 @@ fn check_directory(files: &dyn FileSystem, root: &Path, closed: Closed, may_have
 
 /// What a start would do, without its doing it.
 fn check_start(paths: &[PathBuf], closed: Closed) {
-    let words = ["highwater", "check", "--json"].into_iter();
+    let words =
+        ["highwater", "check", "--json", "--set=highwater.allow.unenforced.acls=true"].into_iter();
     let words = words.chain(paths.iter().map(|path| path.to_str().expect("plain text")));
     let arguments = Arguments::try_parse_from(words).expect("valid arguments");
     let mut out = Vec::new();

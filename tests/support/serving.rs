@@ -9,7 +9,8 @@ use highwater::env::Env;
 use highwater::types::PartitionIndex;
 
 /// The settings that the golden nodes ran with, else what is old goes away.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 6] = [
+    ("highwater.allow.unenforced.acls", "true"),
     ("listeners", "PLAINTEXT://127.0.0.1:0"),
     ("log.retention.ms", "-1"),
     ("producer.id.expiration.ms", "2147483647"),

@@ -12,7 +12,7 @@ use crate::support::golden::Golden;
 
 /// The answer, and whether everything would be served.
 fn check(directories: &[&Path], more: &[&str]) -> (String, bool) {
-    let words = ["highwater", "check"].into_iter();
+    let words = ["highwater", "check", "--set=highwater.allow.unenforced.acls=true"].into_iter();
     let words = words.chain(directories.iter().map(|path| path.to_str().unwrap()));
     let arguments = Arguments::try_parse_from(words.chain(more.iter().copied())).unwrap();
     let mut out = Vec::new();

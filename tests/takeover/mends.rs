@@ -25,7 +25,8 @@ fn strays(root: &Path) -> Vec<String> {
 }
 
 fn repairs(root: &Path) -> Vec<String> {
-    let words = ["highwater", "check", "--json", root.to_str().unwrap()];
+    let open = "--set=highwater.allow.unenforced.acls=true";
+    let words = ["highwater", "check", "--json", open, root.to_str().unwrap()];
     let mut out = Vec::new();
     cli::run(Arguments::try_parse_from(words).unwrap().command.unwrap(), &mut out).unwrap();
     let found: Value = serde_json::from_slice(&out).unwrap();

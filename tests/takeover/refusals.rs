@@ -132,6 +132,15 @@ fn assert_says(text: &str, words: &[&str]) {
 }
 
 #[test]
+fn acls_unless_running_open_is_accepted() {
+    let golden = crate::support::golden::Golden::unpack("clean-4.4", "data.tar.gz");
+    let text = refusal(&[golden.root()], &[]);
+    assert_says(&text, &["4 ACLs", "highwater.allow.unenforced.acls=true", "nothing was changed"]);
+    let open = settings(&[golden.root()], &[("highwater.allow.unenforced.acls", "true")]);
+    Understanding::read(&Env::system(), open).unwrap();
+}
+
+#[test]
 fn a_quorum_of_several_controllers() {
     let root = node_with(
         &[ControlRecord::KraftVersion(1), voters(&[NODE, OTHER])],
@@ -161,15 +170,17 @@ fn a_directory_of_the_zookeeper_age() {
 
 #[test]
 fn tiered_topics() {
-    let on = MetadataRecord::Config(ConfigRecord {
-        resource_type: 2,
-        resource_name: "orders".to_owned(),
-        name: "remote.storage.enable".to_owned(),
-        value: Some("true".to_owned()),
-    });
-    let root =
-        node(vec![feature("metadata.version", 33), topic("orders"), partition(NODE, HERE), on]);
-    assert_says(&refusal(&[root.path()], &[]), &["orders", "remote.storage.enable=false"]);
+    for value in ["true", "True", " TRUE "] {
+        let on = MetadataRecord::Config(ConfigRecord {
+            resource_type: 2,
+            resource_name: "orders".to_owned(),
+            name: "remote.storage.enable".to_owned(),
+            value: Some(value.to_owned()),
+        });
+        let root =
+            node(vec![feature("metadata.version", 33), topic("orders"), partition(NODE, HERE), on]);
+        assert_says(&refusal(&[root.path()], &[]), &["orders", "remote.storage.enable=false"]);
+    }
 }
 
 #[test]

@@ -145,10 +145,10 @@ pub(super) const ROWS: &[Setting] = settings! {
             subscribes to, and of consumers without a group, this long after their commit.";
     "offsets.topic.compression.codec": Int = "0", ANY, High, read_only, not_here
         => "What Kafka compresses records of __consumer_offsets with; here they are not compressed.";
-    "offsets.topic.num.partitions": Int = "50", at_least(1), High, read_only, acts
+    "offsets.topic.num.partitions": Int = "50", between(1, 9990), High, read_only, acts
         => "Partitions of __consumer_offsets. Counts when the topic is made, on first use.";
     "offsets.topic.replication.factor": Short = "3", at_least(1), High, read_only, acts
         => "Copies of __consumer_offsets, no more than there are brokers: one.";
-    "offsets.topic.segment.bytes": Int = "104857600", at_least(1), High, read_only, acts
+    "offsets.topic.segment.bytes": Int = "104857600", at_least(1048576), High, read_only, acts
         => "Size of a segment of __consumer_offsets. Counts when the topic is made, on first use.";
 };

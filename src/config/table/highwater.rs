@@ -5,6 +5,9 @@ use super::super::valid::*;
 
 /// The rows, by name.
 pub(super) const ROWS: &[Setting] = settings! {
+    "highwater.allow.unenforced.acls": Boolean = "false", ANY, High, read_only, acts
+        => "Start although authorizer.class.name is set or the metadata holds ACLs. Neither is enforced: every client may \
+            read, write and delete everything, and each start logs a warning.";
     "highwater.cluster.id": String = "", ANY, Low, read_only, acts
         => "Cluster id for log directories that are formatted at this start; also the environment variable CLUSTER_ID. A \
             random one unless set. A directory of another cluster is refused.";
@@ -20,7 +23,7 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "Address of the HTTP port with /metrics, /healthz and /readyz, such as 127.0.0.1:9644. Off unless set.";
     "highwater.log.level": String = "info", ANY, Low, read_only, acts
         => "What is logged: error, warn, info, debug or trace, or filters such as info,highwater::log=debug. \
-            RUST_LOG goes first.";
+            RUST_LOG goes first. IncrementalAlterConfigs on the broker logger root changes the level until the next start.";
     "highwater.memory.bytes": Bytes = "256MiB", at_least(1048576), High, read_only, acts
         => "The one budget of bytes for everything that grows with what clients send: request frames, decompression, \
             cached tails, responses in flight, the state of coordinators. Where the control group of the process has a \

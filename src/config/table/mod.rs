@@ -39,6 +39,9 @@ pub const TOPIC: &[Setting] = topic::ROWS;
 /// Group settings, by name.
 pub const GROUP: &[Setting] = group::ROWS;
 
+/// Settings of Kafka's `StandardAuthorizer`; DescribeConfigs lists them only where they are set.
+pub(super) const AUTHORIZER_SETTINGS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+
 static BROKER_BY_NAME: LazyLock<HashMap<&'static str, &'static Setting>> =
     LazyLock::new(|| broker_settings().map(|row| (row.name, row)).collect());
 

@@ -15,7 +15,7 @@ const OUTGOING: &str = "Connections that a broker opens to others; there is one 
 pub(super) const ROWS: &[Setting] = settings! {
     "advertised.listeners": List = null, NON_EMPTY_LIST, High, read_only, acts
         => "Addresses that clients are told to connect to, by name of the listener; those of listeners unless \
-            set, with the name of this host where they listen on every address.";
+            set, with the canonical name of this host where they listen on every address.";
     "connection.failed.authentication.delay.ms": Int = "100", at_least(0), Low, read_only, later
         => "Delay before a connection is closed whose login failed; there are no logins yet.";
     "connections.max.idle.ms": Long = "600000", ANY, Medium, read_only, acts
@@ -35,9 +35,9 @@ pub(super) const ROWS: &[Setting] = settings! {
     "listener.security.protocol.map": String = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", ANY, Low, per_broker, acts
         => "Security protocol of each listener name. Only PLAINTEXT is there yet.";
     "listeners": List = "PLAINTEXT://:9092", NON_EMPTY_LIST, High, per_broker, acts
-        => "Addresses to listen on, as NAME://host:port. An empty host or 0.0.0.0 is every address, [::] every \
-            IPv6 and IPv4 address, port 0 one that the system chooses. Names in controller.listener.names are \
-            left out.";
+        => "Addresses to listen on, as NAME://host:port. An empty host, 0.0.0.0 or [::] is every \
+            IPv4 and IPv6 address, port 0 one that the system chooses. Names in controller.listener.names are \
+            left out. Unless set, derived from KAFKA_ADVERTISED_LISTENERS if that variable is set.";
     "max.connection.creation.rate": Int = "2147483647", at_least(0), Medium, cluster_wide, acts
         => "Most new connections in a second. Ten seconds' worth may come at once, then they are accepted at this rate. \
             For one listener: listener.name.NAME.max.connection.creation.rate, while the broker runs.";
@@ -46,7 +46,8 @@ pub(super) const ROWS: &[Setting] = settings! {
     "max.connections.per.ip": Int = "2147483647", at_least(0), Medium, cluster_wide, acts
         => "Most connections from one IP address. Above it they are closed at once.";
     "max.connections.per.ip.overrides": String = "", ANY, Medium, cluster_wide, acts
-        => "Other limits than max.connections.per.ip for some addresses, as in '10.0.0.1:200,10.0.0.2:5'.";
+        => "Other limits than max.connections.per.ip for some addresses or hosts, as in '10.0.0.1:200,localhost:5'. \
+            Up to 64 host names, resolved when the setting is applied.";
     "max.incremental.fetch.session.cache.slots": Int = "1000", at_least(0), Medium, read_only, acts
         => "Most incremental fetch sessions at a time; without one a fetch names all its partitions.";
     "max.request.partition.size.limit": Int = "2000", at_least(1), Medium, read_only, acts

@@ -11,8 +11,11 @@ const DELEGATION_TOKENS: &str = "Delegation tokens, which are not built yet.";
 
 /// The rows, by name.
 pub(super) const ROWS: &[Setting] = settings! {
+    "allow.everyone.if.no.acl.found": Boolean = "false", ANY, Low, per_broker, later
+        => "Whether Kafka's authorizer opens resources without ACLs to everyone; ACLs are not enforced here.";
     "authorizer.class.name": String = "", ANY, Low, read_only, later
-        => "Chooses who decides on access in Kafka; there is no authorizer yet, everyone may do everything.";
+        => "The class that enforces ACLs in Kafka. There is no authorizer yet, so setting one stops the start unless \
+            highwater.allow.unenforced.acls is true.";
     "connections.max.reauth.ms": Long = "0", ANY, Medium, read_only, later
         => SASL;
     "delegation.token.expiry.check.interval.ms": Long = "3600000", at_least(1), Low, read_only, later
@@ -177,4 +180,6 @@ pub(super) const ROWS: &[Setting] = settings! {
         => TLS;
     "ssl.truststore.type": String = "JKS", ANY, Medium, per_broker, later
         => TLS;
+    "super.users": String = "", ANY, Low, per_broker, later
+        => "Principals that Kafka's authorizer never denies; ACLs are not enforced here.";
 };

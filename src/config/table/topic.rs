@@ -14,8 +14,8 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
             of each key (records without a key are then refused), an empty list keeps everything.";
     "compression.gzip.level": Int = "-1", between_or(1, 9, -1), Medium, ["compression.gzip.level"], acts
         => "Level for compression.type=gzip; -1 is gzip's own default.";
-    "compression.lz4.level": Int = "9", between(1, 17), Medium, ["compression.lz4.level"], acts
-        => "Level for compression.type=lz4.";
+    "compression.lz4.level": Int = "9", between(1, 17), Medium, ["compression.lz4.level"], not_here
+        => "Level for compression.type=lz4 in Kafka; the LZ4 encoder here has a single level.";
     "compression.type": String = "producer", one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), Medium, ["compression.type"], acts
         => "What stored batches are compressed with: 'producer' keeps what the producer chose, 'uncompressed' \
             and the names of codecs rewrite batches that differ.";

@@ -7,7 +7,7 @@ use crate::config::Note;
 #[test]
 fn the_stock_server_properties_start_unchanged() {
     let loaded = from_file(include_str!("stock/server.properties")).unwrap();
-    let settings = loaded.settings;
+    let settings = &loaded.settings;
     let [listener] = &settings.listeners[..] else { panic!("{:?}", settings.listeners) };
     assert_eq!(
         (listener.name.as_str(), listener.host.as_str(), listener.port),
@@ -16,9 +16,7 @@ fn the_stock_server_properties_start_unchanged() {
     assert_eq!((listener.advertised_host.as_str(), listener.advertised_port), ("localhost", 9092));
     assert_eq!(settings.node_id.get(), 1);
     assert_eq!(settings.log_dirs, ["/tmp/kraft-combined-logs"].map(std::path::PathBuf::from));
-    for note in &loaded.notes {
-        assert!(!note.is_warning(), "{note}");
-    }
+    assert_eq!(loaded.all_warnings(), [""; 0]);
 }
 
 #[test]
@@ -36,9 +34,9 @@ fn keys_without_meaning_here_are_listed_once_together() {
 }
 
 #[test]
-fn a_broker_of_a_larger_cluster_is_accepted() {
-    let settings = from_file(include_str!("stock/broker.properties")).unwrap().settings;
-    assert_eq!((settings.node_id.get(), settings.listeners.len()), (2, 1));
+fn a_broker_whose_controller_is_another_node_is_refused() {
+    let error = from_file(include_str!("stock/broker.properties")).unwrap_err().to_string();
+    assert!(error.contains("controller.quorum.bootstrap.servers: with process.roles=broker"));
 }
 
 #[test]
@@ -46,9 +44,7 @@ fn the_combined_node_of_kafka_3_is_accepted() {
     let loaded = from_file(include_str!("stock/server-3.x-kraft.properties")).unwrap();
     let settings = &loaded.settings;
     assert_eq!((settings.node_id.get(), settings.listeners.len()), (1, 1));
-    for note in &loaded.notes {
-        assert!(!note.is_warning(), "{note}");
-    }
+    assert_eq!(loaded.all_warnings(), [""; 0]);
 }
 
 /// What only ZooKeeper brokers had is unknown here and named, as in Kafka 4.

@@ -1,0 +1,75 @@
+//! What the metadata of a Kafka node asks for and Highwater does not enforce: ACLs stop the start
+//! unless the operator accepts running open; the rest is logged.
+
+use crate::config::{
+    ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, ineffective_overrides, refuse_restart_only,
+    table,
+};
+use crate::metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
+use crate::storage::METADATA_DIRECTORY;
+
+/// Most warnings about the configs of topics and groups; there may be one for each topic.
+const RESOURCE_WARNINGS_MAX: usize = 20;
+
+pub(super) fn refuse_acls(
+    settings: &BrokerSettings,
+    image: &Image,
+) -> Result<(), OpenMetadataError> {
+    let acls = count_acls(image);
+    if acls == 0 || settings.allows_unenforced_acls() {
+        return Ok(());
+    }
+    let refusal = format!(
+        "the metadata holds {acls} ACLs, which Highwater does not enforce: every client could \
+         read, write and delete everything. Set {ALLOW_UNENFORCED_ACLS}=true to accept that, or \
+         remove them under Kafka with kafka-acls.sh"
+    );
+    let directory = settings.metadata_log_dir.join(METADATA_DIRECTORY);
+    Err(OpenMetadataError::CannotServe { directory, refusals: vec![refusal] })
+}
+
+pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
+    let acls = count_acls(image);
+    if acls > 0 {
+        tracing::warn!(
+            acls,
+            "ACLs are not enforced: every client may read, write and delete everything \
+             ({ALLOW_UNENFORCED_ACLS}=true)"
+        );
+    }
+    let quotas = image.opaque.keys().filter(|key| matches!(key, OpaqueKey::Quota(..))).count();
+    if quotas > 0 {
+        tracing::warn!(quotas, "client quotas in the metadata are not enforced");
+    }
+    for resource in [ConfigResource::Broker(settings.node_id), ConfigResource::ClusterDefault] {
+        let overrides = image.overrides(&resource);
+        if let Err(left) = refuse_restart_only(&Overrides::new(), &overrides) {
+            tracing::warn!("the metadata has settings of this broker that do not act: {left}");
+        }
+        for warning in ineffective_overrides(&overrides, table::broker) {
+            tracing::warn!(?resource, "dynamic config {warning}");
+        }
+    }
+    warn_about_resources(image);
+}
+
+fn warn_about_resources(image: &Image) {
+    let mut warnings = image.configs.iter().flat_map(|(resource, overrides)| {
+        let warnings = match resource {
+            ConfigResource::Topic(_) => ineffective_overrides(overrides, table::topic),
+            ConfigResource::Group(_) => ineffective_overrides(overrides, table::group),
+            _ => Vec::new(),
+        };
+        warnings.into_iter().map(move |warning| (resource, warning))
+    });
+    for (resource, warning) in warnings.by_ref().take(RESOURCE_WARNINGS_MAX) {
+        tracing::warn!(?resource, "dynamic config {warning}");
+    }
+    if warnings.next().is_some() {
+        tracing::warn!("further configs of topics and groups have no effect and are not listed");
+    }
+}
+
+fn count_acls(image: &Image) -> usize {
+    image.opaque.keys().filter(|key| matches!(key, OpaqueKey::Acl(_))).count()
+}

@@ -1,0 +1,94 @@
+//! Checks of the directories that hold data. A missing directory is created, so a garbled path
+//! would start an empty cluster beside the intended one.
+
+use super::broker_settings::Conflict;
+use super::layers::Layers;
+use super::load::Findings;
+use super::value::Value;
+
+/// The settings that name such directories.
+pub(super) const KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
+
+pub(super) const WINDOWS_PATH: &str = "this looks like a Windows path (a drive letter or \
+    backslashes, which a properties file reads as escapes); use a path of this system, such as \
+    /var/lib/kafka";
+
+/// Refuses paths that cannot be meant literally.
+pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
+    let has_log_dirs = layers.statics.get("log.dirs").is_some();
+    for key in KEYS.into_iter().filter(|key| *key != "log.dir" || !has_log_dirs) {
+        if let Some(reason) = paths(layers, key).iter().find_map(|path| refusal(path)) {
+            return Err(Conflict { key, reason: reason.to_owned() });
+        }
+    }
+    Ok(())
+}
+
+/// Warns where the data may go to another place than the operator expects.
+pub(super) fn warn(layers: Layers<'_>, findings: &mut Findings) {
+    let given = |key| layers.statics.get(key);
+    match (given("log.dirs"), given("log.dir")) {
+        (Some(plural), Some(singular)) if plural.value != singular.value => {
+            let text = format!("has no effect because log.dirs is set ({})", plural.origin);
+            findings.warn(&singular.origin, "log.dir", &text);
+        }
+        (None, None) => findings.warnings.push(format!(
+            "log.dirs is not set: the data is stored in {}",
+            layers.list("log.dir").join(",")
+        )),
+        _ => {}
+    }
+    for key in KEYS {
+        let oddity = paths(layers, key).iter().find_map(|path| oddity(path));
+        if let (Some(given), Some(oddity)) = (given(key), oddity) {
+            let text = format!("{oddity}, which becomes part of the directory name");
+            findings.warn(&given.origin, key, &text);
+        }
+    }
+}
+
+fn paths(layers: Layers<'_>, key: &str) -> Vec<String> {
+    match layers.statics.get(key).map(|given| &given.value) {
+        Some(Value::List(paths)) => paths.clone(),
+        Some(Value::Text(path)) => vec![path.clone()],
+        _ => Vec::new(),
+    }
+}
+
+fn refusal(path: &str) -> Option<&'static str> {
+    let has_drive = matches!(path.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
+    if has_drive || (path.contains('\\') && !path.starts_with('/')) {
+        Some(WINDOWS_PATH)
+    } else if path.contains(char::is_control) {
+        Some(
+            "the path contains a control character; a properties file reads \\t, \\n, \\r and \\f as escapes",
+        )
+    } else if path.contains(char::REPLACEMENT_CHARACTER) {
+        Some("the path is not valid UTF-8")
+    } else if path.contains("${") {
+        Some(
+            "the path contains a variable that nothing has replaced; a config provider's placeholder is written ${provider:key}",
+        )
+    } else {
+        None
+    }
+}
+
+/// Shell or YAML syntax that Kafka, too, takes literally.
+fn oddity(path: &str) -> Option<&'static str> {
+    if path.starts_with(['"', '\'', '\u{201c}', '\u{2018}']) {
+        Some("starts with a quotation mark")
+    } else if path.starts_with('~') {
+        Some("starts with an unexpanded ~")
+    } else if path.starts_with(['$', '%']) || path.contains("/$") {
+        Some("contains an unexpanded variable")
+    } else if path.contains(" #") {
+        Some("is followed by a comment on the same line")
+    } else if path.contains(';') || path.contains(" /") || path.contains(":/") {
+        Some("contains a URL scheme or a separator other than a comma")
+    } else if path.contains(|c: char| c.is_whitespace() && c != ' ') {
+        Some("contains a no-break space or other unusual white space")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,187 @@
+//! Merges the sources into one list of assignments, one for each key. The values are still text.
+//!
+//! From weakest to strongest: built-in defaults, `HIGHWATER_DEFAULT_*` variables, the properties
+//! file, other variables, flags. A default never displaces what an operator wrote under a related
+//! key: `log.dir` beats a default for `log.dirs`.
+
+use std::collections::BTreeMap;
+
+use super::environment::{default_of_variable, setting_of_variable};
+use super::layers::Origin;
+use super::load::{Findings, Note, PropertiesFile, Sources};
+use super::properties::{self, Entry};
+use super::{encoding, listeners, paths};
+
+/// Largest properties file, and largest file that a config provider reads.
+pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// What takes the place of Kafka's default when there is no properties file.
+const OWN_START: &[(&str, &str)] = &[
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("listeners", "PLAINTEXT://127.0.0.1:9092"),
+    ("log.dirs", "./highwater-data"),
+    ("offsets.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("socket.receive.buffer.bytes", "-1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("transaction.state.log.replication.factor", "1"),
+];
+
+/// A default for the first key is dropped if an operator has set the second.
+const DISPLACED_DEFAULTS: &[(&str, &str)] =
+    &[("log.dirs", "log.dir"), ("advertised.listeners", "listeners")];
+
+/// One key with the text that counts for it.
+#[derive(Debug)]
+pub(super) struct Assignment {
+    pub(super) key: String,
+    pub(super) text: String,
+    pub(super) origin: Origin,
+    pub(super) author: Author,
+}
+
+/// Who chose a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Author {
+    /// Highwater or a container image.
+    Default,
+    Operator,
+}
+
+/// The assignments that count, in the order of the sources.
+pub(super) fn merge(sources: &Sources, findings: &mut Findings) -> Vec<Assignment> {
+    let mut merge = Merge { by_key: BTreeMap::new(), count: 0, findings };
+    merge.defaults(sources);
+    if let Some(file) = &sources.file {
+        merge.file(file);
+    }
+    merge.variables(&sources.variables);
+    for (key, text) in &sources.flags {
+        merge.assign(key, text, Origin::Flag, Author::Operator);
+    }
+    merge.finish()
+}
+
+/// The listeners that Kafka's container images derive where the environment names only
+/// `advertised.listeners`: the same names and ports on all addresses.
+pub(super) fn derived_listeners(
+    assignments: &[Assignment],
+    advertised: &[String],
+) -> Option<(Vec<String>, Origin)> {
+    let chosen =
+        |key: &str| assignments.iter().find(|one| one.key == key && one.author == Author::Operator);
+    let origin = &chosen("advertised.listeners")?.origin;
+    if chosen("listeners").is_some() || !matches!(origin, Origin::Variable(_)) {
+        return None;
+    }
+    Some((listeners::on_all_addresses(advertised)?, origin.clone()))
+}
+
+struct Merge<'a> {
+    /// With the position of each among all that were read.
+    by_key: BTreeMap<String, (usize, Assignment)>,
+    count: usize,
+    findings: &'a mut Findings,
+}
+
+impl Merge<'_> {
+    fn defaults(&mut self, sources: &Sources) {
+        for (key, text) in OWN_START.iter().filter(|_| sources.file.is_none()) {
+            self.assign(key, text, Origin::OwnStart, Author::Default);
+        }
+        for (name, text) in &sources.variables {
+            if let Some((key, text)) = default_of_variable(name, text) {
+                self.assign(&key, &text, Origin::Variable(name.clone()), Author::Default);
+            }
+        }
+    }
+
+    fn file(&mut self, file: &PropertiesFile) {
+        let origin = |line| Origin::File { path: file.path.clone(), line };
+        let decoded = match encoding::decode(&file.bytes) {
+            Ok(decoded) => decoded,
+            Err(error) => return self.findings.refuse(origin(1), "encoding", error.to_string()),
+        };
+        for entry in properties::entries(&decoded.text) {
+            let entry = match entry {
+                Ok(entry) => entry,
+                Err((error, key)) => {
+                    let key = key.unwrap_or_else(|| "properties".to_owned());
+                    let reason = "malformed \\uXXXX escape; a backslash in a value is written \\\\";
+                    return self.findings.refuse(origin(error.line), &key, reason.to_owned());
+                }
+            };
+            let origin = origin(entry.property.line);
+            if let Some((subject, reason)) = misread(&entry, decoded.wide) {
+                return self.findings.refuse(origin, subject, reason);
+            }
+            let (key, text) = (entry.property.key, entry.property.value);
+            let replaced = self.assign(&key, &text, origin.clone(), Author::Operator);
+            if replaced.is_some_and(|replaced| replaced.author == Author::Operator) {
+                self.findings.notes.push(Note::Twice { key, origin });
+            }
+        }
+    }
+
+    fn variables(&mut self, variables: &[(String, String)]) {
+        // The order of the environment is arbitrary, so `KAFKA_CFG_X` is made to beat `KAFKA_X`.
+        let mut variables: Vec<_> = variables.iter().collect();
+        variables.sort_by_key(|(name, _)| name.starts_with("KAFKA_CFG_"));
+        for (name, text) in variables {
+            let Some(key) = setting_of_variable(name) else { continue };
+            let origin = Origin::Variable(name.clone());
+            if let Some(replaced) = self.assign(&key, text, origin.clone(), Author::Operator)
+                && replaced.author == Author::Operator
+                && replaced.text != properties::trim(text)
+            {
+                let other = replaced.origin;
+                self.findings.warn(&origin, &key, &format!("overrides the value from {other}"));
+            }
+        }
+    }
+
+    /// Returns the assignment that this one replaces.
+    fn assign(
+        &mut self,
+        key: &str,
+        text: &str,
+        origin: Origin,
+        author: Author,
+    ) -> Option<Assignment> {
+        let text = properties::trim(text).to_owned();
+        let assignment = Assignment { key: key.to_owned(), text, origin, author };
+        self.count += 1;
+        let replaced = self.by_key.insert(key.to_owned(), (self.count, assignment));
+        replaced.map(|(_, replaced)| replaced)
+    }
+
+    fn finish(mut self) -> Vec<Assignment> {
+        for (default, chosen) in DISPLACED_DEFAULTS {
+            let author = |key: &str| self.by_key.get(key).map(|(_, one)| one.author);
+            if author(default) == Some(Author::Default) && author(chosen) == Some(Author::Operator)
+            {
+                self.by_key.remove(*default);
+            }
+        }
+        let mut all: Vec<_> = self.by_key.into_values().collect();
+        all.sort_unstable_by_key(|(position, _)| *position);
+        all.into_iter().map(|(_, assignment)| assignment).collect()
+    }
+}
+
+/// Recognizes an entry that is valid syntax but cannot be what its author meant.
+fn misread<'e>(entry: &'e Entry, wide: Option<&str>) -> Option<(&'e str, String)> {
+    let key = entry.property.key.as_str();
+    if let Some(encoding) = wide.filter(|_| !key.is_ascii()) {
+        let reason = format!("the file is {encoding} but this line is not; save it all as UTF-8");
+        return Some(("encoding", reason));
+    }
+    if entry.has_broken_continuation {
+        let reason = "white space follows the last backslash, so the value does not continue on \
+                      the next line; remove the white space";
+        return Some((key, reason.to_owned()));
+    }
+    (entry.has_dropped_backslash && paths::KEYS.contains(&key))
+        .then(|| (key, paths::WINDOWS_PATH.to_owned()))
+}

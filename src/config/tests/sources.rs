@@ -1,0 +1,204 @@
+//! Precedence of the sources, forms of variables, encodings and paths.
+
+use std::path::PathBuf;
+
+use proptest::prelude::*;
+
+use super::{from_file, refusal};
+use crate::config::{LoadError, Loaded, PropertiesFile, Sources, load};
+
+/// What `docker/Dockerfile` sets.
+fn image_variables() -> Vec<(&'static str, &'static str)> {
+    let words = include_str!("../../../docker/Dockerfile").split_whitespace();
+    let words = words.skip_while(|word| *word != "ENV").take_while(|word| *word != "#");
+    words.filter_map(|word| word.split_once('=')).collect()
+}
+
+pub(super) fn from(file: Option<&[u8]>, variables: &[(&str, &str)]) -> Result<Loaded, LoadError> {
+    load(Sources {
+        file: file.map(|bytes| PropertiesFile { path: "f".into(), bytes: bytes.to_vec() }),
+        variables: variables.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
+        host_name: "the-host".to_owned(),
+        flags: Vec::new(),
+    })
+}
+
+fn in_image(file: Option<&str>, variables: &[(&str, &str)]) -> Result<Loaded, LoadError> {
+    from(file.map(str::as_bytes), &[&image_variables()[..], variables].concat())
+}
+
+fn directories(loaded: Result<Loaded, LoadError>) -> Vec<PathBuf> {
+    loaded.unwrap().settings.log_dirs
+}
+
+fn addresses(loaded: Result<Loaded, LoadError>) -> Vec<String> {
+    let listeners = loaded.unwrap().settings.listeners.into_iter();
+    listeners
+        .map(|l| format!("{} {}:{} as {}", l.name, l.host, l.port, l.advertised_host))
+        .collect()
+}
+
+#[test]
+fn log_dir_counts_unless_an_operator_set_log_dirs() {
+    let volume = [PathBuf::from("volume")];
+    assert_eq!(directories(from(None, &[("KAFKA_LOG_DIR", "volume")])), volume);
+    assert_eq!(directories(in_image(None, &[("KAFKA_LOG_DIR", "volume")])), volume);
+    assert_eq!(directories(in_image(Some("log.dir=volume"), &[])), volume);
+    let both = from(Some(b"log.dirs=volume"), &[("KAFKA_LOG_DIR", "other")]);
+    assert_eq!(
+        both.as_ref().unwrap().all_warnings(),
+        [
+            "environment variable KAFKA_LOG_DIR: log.dir has no effect because log.dirs is set (f line 1)"
+        ]
+    );
+    assert_eq!(directories(both), volume);
+}
+
+#[test]
+fn what_the_image_sets_are_defaults_below_the_file() {
+    assert_eq!(directories(in_image(None, &[])), [PathBuf::from("/data")]);
+    assert_eq!(addresses(in_image(None, &[])), ["PLAINTEXT :9092 as localhost"]);
+    let file = Some("log.dirs=/mnt\nlisteners=A://:1\nlistener.security.protocol.map=A:PLAINTEXT");
+    assert_eq!(directories(in_image(file, &[])), [PathBuf::from("/mnt")]);
+    assert_eq!(addresses(in_image(file, &[])), ["A :1 as the-host"]);
+    assert_eq!(in_image(file, &[]).unwrap().all_warnings(), [""; 0]);
+    let secure = in_image(Some("listeners=SASL_SSL://:1"), &[]).unwrap_err().to_string();
+    assert!(secure.contains("uses SASL_SSL"), "{secure}");
+}
+
+#[test]
+fn a_variable_that_overrides_the_file_is_warned_about() {
+    let warnings =
+        |value| from(Some(b"log.dirs=/a"), &[("KAFKA_LOG_DIRS", value)]).unwrap().all_warnings();
+    assert_eq!(
+        warnings("/b"),
+        ["environment variable KAFKA_LOG_DIRS: log.dirs overrides the value from f line 1"]
+    );
+    assert_eq!(warnings("/a"), [""; 0]);
+}
+
+#[test]
+fn listeners_follow_advertised_listeners_in_the_environment() {
+    let map = ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT");
+    let both = ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:29092,HOST://localhost:9094,");
+    let expected = ["PLAINTEXT 0.0.0.0:29092 as kafka", "HOST 0.0.0.0:9094 as localhost"];
+    assert_eq!(addresses(from(None, &[map, both])), expected);
+    assert_eq!(addresses(in_image(None, &[map, both])), expected);
+    let one = ("KAFKA_CFG_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:29092");
+    let listeners = Some("listeners=PLAINTEXT://:7");
+    assert_eq!(addresses(in_image(listeners, &[one])), ["PLAINTEXT :7 as kafka"]);
+    // Kafka itself derives nothing from a file.
+    let file = from_file("advertised.listeners=PLAINTEXT://kafka:29092");
+    assert_eq!(addresses(file), ["PLAINTEXT :9092 as kafka"]);
+    assert!(from(None, &[("KAFKA_ADVERTISED_LISTENERS", "SSL://kafka:9093")]).is_err());
+}
+
+#[test]
+fn variables_of_bitnami_and_log4j_act_and_those_of_clients_are_quiet() {
+    let variables = [
+        ("KAFKA_CFG_NUM_PARTITIONS", "6"),
+        ("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARN"),
+        ("HIGHWATER_BROKER", "localhost:1"),
+    ];
+    let loaded = from(None, &variables).unwrap();
+    assert_eq!((loaded.settings.num_partitions, &*loaded.settings.log_level), (6, "warn"));
+    assert_eq!(loaded.all_warnings(), [""; 0]);
+    let both = from(None, &[variables[0], ("KAFKA_NUM_PARTITIONS", "2")]).unwrap();
+    assert_eq!((both.settings.num_partitions, both.all_warnings().len()), (6, 1));
+}
+
+fn wide_encodings(text: &str) -> [Vec<u8>; 4] {
+    [
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        text.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(),
+        text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
+    ]
+}
+
+#[test]
+fn every_way_to_save_a_file_gives_the_same_settings() {
+    let clean = "log.dirs=/größe,\\\n  /b\n# größe\nnum.partitions=3\n";
+    let texts = [
+        clean.to_owned(),
+        format!("\u{feff}{clean}"),
+        format!("{clean}\u{1a}"),
+        clean.replace('\n', "\r\n"),
+        clean.replace('\n', "\r"),
+        clean.replace('=', "\u{a0}=\u{202f}").replace("  ", "\u{a0}\u{a0}"),
+        clean.replace("num", "\u{feff}num").replace('3', "3\u{200b}"),
+    ];
+    let mut files: Vec<Vec<u8>> = texts.iter().map(|text| text.clone().into_bytes()).collect();
+    files.extend(texts.iter().flat_map(|text| wide_encodings(text)));
+    files.push(clean.chars().map(|c| u8::try_from(c).unwrap()).collect());
+    files.push([&b"\xef\xbb\xbf"[..], clean.as_bytes(), b"# gr\xf6\xdfe"].concat());
+    for file in files {
+        let loaded = from(Some(&file), &[]).unwrap();
+        assert_eq!(loaded.all_warnings(), [""; 0], "{file:?}");
+        assert_eq!(loaded.settings.num_partitions, 3, "{file:?}");
+        assert_eq!(loaded.settings.log_dirs, ["/größe", "/b"].map(PathBuf::from), "{file:?}");
+    }
+}
+
+#[test]
+fn a_file_that_mixes_encodings_is_refused_with_the_cause() {
+    let [marked, ..] = wide_encodings("\u{feff}num.partitions=3\r\n");
+    let (even, odd) = (&b"log.dirs=/ab\r\n"[..], &b"log.dirs=/ab\n"[..]);
+    let mixed = [[&marked[..], even], [&marked, odd], [even, &marked[2..]], [odd, &marked[2..]]];
+    for file in mixed.map(|parts| parts.concat()) {
+        let refused = from(Some(&file), &[]).unwrap_err().to_string();
+        assert!(refused.contains("encoding: ") && refused.contains("UTF-16"), "{refused}");
+    }
+    assert!(refusal("log.dirs=/a,\\ \n/b").contains("white space follows the last backslash"));
+}
+
+#[test]
+fn paths_that_nobody_meant_are_refused_by_name() {
+    let windows = [r"C:\kafka\temp", r"C:\\kafka", "d:/kafka", r"..\data", r"\kafka\data"];
+    let others = [r"C:\users\me", r"/data\temp", "${DATA}/kafka", "/gr\u{fffd}e"];
+    for key in ["log.dirs", "log.dir", "metadata.log.dir"] {
+        for path in windows.iter().chain(&others) {
+            let refused = refusal(&format!("{key}={path}\r\n"));
+            assert!(
+                refused.starts_with(&format!("server.properties line 1: {key}: ")),
+                "{refused}"
+            );
+            assert_eq!(refused.contains("Windows"), windows.contains(path), "{refused}");
+        }
+    }
+    assert!(from(None, &[("KAFKA_LOG_DIRS", r"/a,D:\b")]).is_err());
+    for path in ["\"/data\"", "~/data", "$HOME/data", "/data # here", "/a;/b"] {
+        let warnings = from_file(&format!("log.dirs={path}")).unwrap().all_warnings();
+        assert!(warnings.concat().contains("log.dirs"), "{path}");
+    }
+}
+
+const PIECES: &[&[u8]] = &[
+    b"\xff\xfe",
+    b"\xfe\xff",
+    b"\0",
+    b"\xef\xbb\xbf",
+    b"\xd8",
+    b"\\",
+    b"\r",
+    b"\n",
+    b"log.dirs=",
+    b"${",
+    b":",
+    b"}",
+    b"\xc2\xa0",
+    b"u",
+    b" ",
+];
+
+proptest! {
+    #[test]
+    fn any_bytes_give_settings_or_a_reason(
+        pieces in prop::collection::vec(prop::sample::select(PIECES), 0..24),
+    ) {
+        match from(Some(&pieces.concat()), &[]) {
+            Ok(loaded) => prop_assert!(!loaded.all_warnings().concat().contains(char::is_control)),
+            Err(error) => prop_assert!(!error.problems.is_empty()),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! A setting acts, is refused, or is warned about by name.
+
+use std::net::IpAddr;
+
+use super::{from_file, overrides, refusal, settings};
+use crate::config::{
+    Overrides, Setting, Status, Valid, Value, describe_broker, ineffective_overrides, table,
+};
+
+const AUTHORIZER: &str = "\
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+allow.everyone.if.no.acl.found=false
+super.users=User:admin
+";
+
+fn warnings(text: &str) -> Vec<String> {
+    from_file(&format!("{text}\nlog.dirs=/data")).unwrap().all_warnings()
+}
+
+#[test]
+fn an_authorizer_is_refused_unless_running_open_is_accepted() {
+    let refused = refusal(AUTHORIZER);
+    assert!(refused.starts_with("server.properties line 1: authorizer.class.name: "), "{refused}");
+    assert!(refused.contains("highwater.allow.unenforced.acls=true"), "{refused}");
+    let warned = warnings(&format!("{AUTHORIZER}highwater.allow.unenforced.acls=true")).concat();
+    assert!(warned.contains("authorizer.class.name has no effect: every client may"), "{warned}");
+    assert!(!warned.contains("there is no setting"), "{warned}");
+    assert_eq!(warnings("authorizer.class.name="), [""; 0]);
+}
+
+#[test]
+fn settings_of_the_authorizer_are_described_only_where_they_are_set() {
+    let none = Overrides::new();
+    let is_listed = |text| {
+        describe_broker(settings(text).layers(&none, &none)).iter().any(|c| c.name == "super.users")
+    };
+    assert!(!is_listed("") && is_listed("super.users=User:admin"));
+}
+
+#[test]
+fn a_node_that_expects_other_nodes_is_refused() {
+    for (text, key) in [
+        ("node.id=1\ncontroller.quorum.voters=1@a:9093,2@b:9093,3@c:9093", "voters"),
+        ("controller.quorum.voters=1@a:9093,2@b:9093", "voters"),
+        ("node.id=2\ncontroller.quorum.voters=1@a:9093", "voters"),
+        ("controller.quorum.bootstrap.servers=a:9093,b:9093", "bootstrap.servers"),
+        ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:9093", "bootstrap.servers"),
+    ] {
+        let refused = refusal(text);
+        assert!(refused.contains(&format!(": controller.quorum.{key}: ")), "{refused}");
+        assert!(refused.contains("single node"), "{refused}");
+    }
+}
+
+#[test]
+fn a_single_node_starts_quietly() {
+    for text in [
+        "node.id=0\nprocess.roles=controller,broker\ncontroller.quorum.voters=0@kafka:9093",
+        "controller.quorum.voters=7@kafka:9093",
+        "listeners=PLAINTEXT://kafka:1\ncontroller.quorum.bootstrap.servers=kafka:9093",
+        "process.roles=broker",
+    ] {
+        assert_eq!(warnings(text), [""; 0], "{text}");
+    }
+}
+
+/// An accepted configuration that sets `row` to another value than its default.
+fn with_other_value(row: &Setting) -> String {
+    let mut candidates = vec!["7".to_owned(), "true".to_owned(), "false".to_owned()];
+    if let Valid::OneOf(texts) | Valid::OneOfIgnoringCase(texts) = row.valid {
+        candidates.extend(texts.iter().map(|text| (*text).to_owned()));
+    }
+    if let Some(Value::Number(default)) = row.default_value() {
+        candidates.extend([default.saturating_add(1), default - 1].map(|n| n.to_string()));
+    }
+    candidates.retain(|text| row.parse(text).ok() != row.default_value());
+    let file = |text| format!("{}={text}\nhighwater.allow.unenforced.acls=true", row.name);
+    candidates.iter().map(file).find(|text| from_file(text).is_ok()).expect(row.name)
+}
+
+#[test]
+fn every_setting_without_effect_is_warned_about_by_name() {
+    let describes_this_node = ["controller.quorum.voters", "inter.broker.listener.name"];
+    for row in table::broker_settings().filter(|row| row.status != Status::Acts) {
+        let text = with_other_value(row);
+        let is_named = warnings(&text).concat().contains(&format!("{} has no effect", row.name));
+        assert_eq!(is_named, !describes_this_node.contains(&row.name), "{text}");
+    }
+    for line in [
+        "listener.name.plaintext.ssl.client.auth=required",
+        "default.replication.factor=3",
+        "compression.lz4.level=17",
+        "zookeeper.connect=zookeeper:2181",
+    ] {
+        assert!(warnings(line).concat().contains(line.split('=').next().unwrap()), "{line}");
+    }
+}
+
+#[test]
+fn dynamic_configs_without_effect_are_named() {
+    let set = overrides(&[
+        ("compression.lz4.level", "17"),
+        ("preallocate", "false"),
+        ("retention.ms", "5"),
+        ("segment.bytes", "many"),
+    ]);
+    let warnings = ineffective_overrides(&set, table::topic);
+    let named: Vec<_> = warnings.iter().filter_map(|text| text.split(' ').next()).collect();
+    assert_eq!(named, ["compression.lz4.level", "segment.bytes"]);
+}
+
+#[test]
+fn values_with_which_a_topic_cannot_be_created_are_refused() {
+    for line in [
+        "offsets.topic.segment.bytes=100000",
+        "transaction.state.log.segment.bytes=100000",
+        "offsets.topic.num.partitions=10000",
+        "transaction.state.log.num.partitions=10000",
+        "log.cleaner.min.compaction.lag.ms=9\nlog.cleaner.max.compaction.lag.ms=5",
+    ] {
+        let key = line.split('=').next().unwrap();
+        assert!(refusal(line).starts_with(&format!("server.properties line 1: {key}: ")), "{line}");
+    }
+}
+
+#[test]
+fn connection_limits_take_host_names_and_survive_a_bad_stored_entry() {
+    const KEY: &str = "max.connections.per.ip.overrides";
+    let (loopback, other) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
+    let started = settings(&format!("{KEY}=localhost:100,[::ffff:10.0.0.1]:5"));
+    let limits = &started.max_connections_per_ip_overrides;
+    assert_eq!((limits[&loopback], limits[&other]), (100, 5));
+    let stored = overrides(&[(KEY, "not a host:1,localhost:7")]);
+    let changed = started.with_dynamic(&stored, &Overrides::new());
+    assert_eq!(changed.max_connections_per_ip_overrides[&loopback], 7);
+}

@@ -1,0 +1,156 @@
+//! Settings whose feature Highwater does not have: which of them stop the start, and which are
+//! logged as warnings.
+//!
+//! A start is refused where running anyway would expose data (an authorizer) or split a cluster
+//! (other nodes). Any other setting without effect is named in a warning, unless its value would
+//! change nothing on a single Kafka node either.
+
+use std::collections::BTreeSet;
+
+use super::broker_settings::{BrokerSettings, Conflict};
+use super::layers::{Layers, Overrides, StaticValue};
+use super::load::Findings;
+use super::setting::{Setting, Status};
+use super::table;
+use super::value::Value;
+use crate::types::BrokerId;
+
+/// The setting by which an operator accepts that every client may do everything.
+pub(crate) const ALLOW_UNENFORCED_ACLS: &str = "highwater.allow.unenforced.acls";
+
+const AUTHORIZER: &str = "authorizer.class.name";
+const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+
+/// They act, but no value above 1 can be met.
+const REPLICATION_FACTORS: [(&str, &str); 3] = [
+    ("default.replication.factor", "topics that do not ask for one replica are refused"),
+    ("offsets.topic.replication.factor", "the topic gets one replica"),
+    ("transaction.state.log.replication.factor", "the topic gets one replica"),
+];
+
+impl BrokerSettings {
+    /// Whether the operator accepts that ACLs are not enforced.
+    pub(crate) fn allows_unenforced_acls(&self) -> bool {
+        Layers::of_statics(&self.statics).flag(ALLOW_UNENFORCED_ACLS)
+    }
+}
+
+pub(super) fn check_authorizer(layers: Layers<'_>) -> Result<(), Conflict> {
+    if layers.text(AUTHORIZER).is_none() || layers.flag(ALLOW_UNENFORCED_ACLS) {
+        return Ok(());
+    }
+    let reason = format!(
+        "authorizers are not supported, so every client could read, write and delete everything; \
+         set {ALLOW_UNENFORCED_ACLS}=true to accept that"
+    );
+    Err(Conflict { key: AUTHORIZER, reason })
+}
+
+/// Refuses a node that expects other nodes. `node` is `None` if the configuration has no id.
+pub(super) fn check_single_node(
+    layers: Layers<'_>,
+    node: Option<BrokerId>,
+) -> Result<(), Conflict> {
+    let refuse = |key, found: String| {
+        let reason = format!(
+            "{found}, but Highwater runs as a single node: each node would accept records as a \
+             separate cluster. Remove this setting to run one standalone node"
+        );
+        Err(Conflict { key, reason })
+    };
+    let (voters, servers) = (layers.list(VOTERS), layers.list(BOOTSTRAP_SERVERS));
+    let ids: BTreeSet<&str> =
+        voters.iter().map(|voter| voter.split('@').next().unwrap_or(voter).trim()).collect();
+    if ids.len() > 1 {
+        return refuse(VOTERS, format!("the quorum has {} voters", ids.len()));
+    }
+    if let (Some(node), Some(voter)) = (node, ids.first().and_then(|id| id.parse::<i32>().ok()))
+        && voter != node.get()
+    {
+        return refuse(VOTERS, format!("the voter is node {voter} and this is node {node}"));
+    }
+    if voters.is_empty() && servers.len() > 1 {
+        return refuse(BOOTSTRAP_SERVERS, format!("{} controllers are listed", servers.len()));
+    }
+    if layers.list("process.roles") == ["broker"] && !(voters.is_empty() && servers.is_empty()) {
+        let key = if voters.is_empty() { BOOTSTRAP_SERVERS } else { VOTERS };
+        return refuse(key, "with process.roles=broker the controller is another node".to_owned());
+    }
+    Ok(())
+}
+
+/// Warns about each setting that would change what Kafka does and changes nothing here.
+pub(super) fn warn(settings: &BrokerSettings, findings: &mut Findings) {
+    let given = |row: &'static Setting| Some((row, settings.statics.get(row.name)?));
+    for (row, given) in table::broker_settings().filter_map(given) {
+        if row.status != Status::Acts && !is_neutral(row, given, settings) {
+            findings.warn(&given.origin, row.name, &without_effect(row));
+        }
+    }
+    for (key, consequence) in REPLICATION_FACTORS {
+        if let Some(StaticValue { value: Value::Number(2..), origin }) = settings.statics.get(key) {
+            findings.warn(origin, key, &format!("cannot be met by a single node: {consequence}"));
+        }
+    }
+}
+
+/// Warnings about those of the dynamic `overrides` that are stored and not applied; `row_of` is
+/// the table of their resource type.
+pub(crate) fn ineffective_overrides(
+    overrides: &Overrides,
+    row_of: fn(&str) -> Option<&'static Setting>,
+) -> Vec<String> {
+    let warning = |(key, text): (&String, &String)| {
+        let reason = match row_of(key).map(|row| (row, row.parse(text))) {
+            None if is_listener_creation_rate(key) => return None,
+            None => "has no effect: Highwater has no such setting".to_owned(),
+            Some((_, Err(_))) => "has no effect: its value is invalid".to_owned(),
+            Some((row, Ok(value))) if row.default_value().as_ref() == Some(&value) => return None,
+            Some((row, Ok(_))) if row.status != Status::Acts => without_effect(row),
+            Some(_) if key == "config.providers" => "has no effect after the start".to_owned(),
+            Some(_) => return None,
+        };
+        Some(format!("{} {reason}", key.escape_debug()))
+    };
+    overrides.iter().filter_map(warning).collect()
+}
+
+fn is_listener_creation_rate(key: &str) -> bool {
+    key.starts_with("listener.name.") && key.ends_with(".max.connection.creation.rate")
+}
+
+fn without_effect(row: &Setting) -> String {
+    match row.name {
+        AUTHORIZER => format!(
+            "has no effect: every client may read, write and delete everything \
+             ({ALLOW_UNENFORCED_ACLS}=true)"
+        ),
+        _ => format!("has no effect in Highwater. {}", row.doc.trim_end_matches('.')),
+    }
+}
+
+/// True for Kafka's default, and for what every single-node configuration has to say.
+fn is_neutral(row: &Setting, given: &StaticValue, settings: &BrokerSettings) -> bool {
+    match (row.name, &given.value) {
+        (_, value) if row.default_value().as_ref() == Some(value) => true,
+        // `check_single_node` has accepted the voter.
+        (VOTERS | "inter.broker.listener.name", _) => true,
+        (BOOTSTRAP_SERVERS, Value::List(servers)) => {
+            servers.iter().all(|server| is_this_host(server, settings))
+        }
+        (
+            "transaction.state.log.min.isr"
+            | "share.coordinator.state.topic.min.isr"
+            | "share.coordinator.state.topic.replication.factor",
+            Value::Number(1),
+        ) => true,
+        _ => false,
+    }
+}
+
+fn is_this_host(address: &str, settings: &BrokerSettings) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    matches!(host, "localhost" | "127.0.0.1" | "::1")
+        || settings.listeners.iter().any(|own| own.host == host || own.advertised_host == host)
+}

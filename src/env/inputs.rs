@@ -1,0 +1,54 @@
+//! What a configuration refers to: files that may be pipes, and host names. Every call here blocks.
+
+use std::ffi::{CStr, CString};
+use std::io::{self, Read};
+use std::net::{IpAddr, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+
+/// Reads to the end of the file without trusting its size, which is 0 for pipes and for files in
+/// `/proc`. More than `bytes_max` is an error.
+#[expect(clippy::disallowed_methods, reason = "this is the seam that asks the system")]
+pub(crate) fn read_to_end(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        let reason = format!("it is larger than the limit of {bytes_max} bytes");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
+    }
+    Ok(bytes)
+}
+
+/// The absolute path without `..` and symbolic links.
+pub(crate) fn real_path(path: &Path) -> io::Result<PathBuf> {
+    std::fs::canonicalize(path)
+}
+
+/// All addresses of a host.
+pub(crate) fn resolve_host(host: &str) -> io::Result<Vec<IpAddr>> {
+    Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
+}
+
+/// The fully qualified name of a host (`hostname -f`); `None` if the resolver does not know it.
+pub(crate) fn canonical_host_name(host: &str) -> Option<String> {
+    let host = CString::new(host).ok()?;
+    // SAFETY: addrinfo is a plain C struct for which all zeros is a valid value.
+    let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
+    hints.ai_flags = libc::AI_CANONNAME;
+    hints.ai_socktype = libc::SOCK_STREAM;
+    let mut found = std::ptr::null_mut();
+    // SAFETY: all pointers outlive the call.
+    let status = unsafe {
+        libc::getaddrinfo(host.as_ptr(), std::ptr::null(), &raw const hints, &raw mut found)
+    };
+    if status != 0 || found.is_null() {
+        return None;
+    }
+    // SAFETY: `found` is the list that getaddrinfo returned. Its name is null or a C string, and
+    // is copied before the list is freed.
+    unsafe {
+        let name = (*found).ai_canonname;
+        let name = (!name.is_null()).then(|| CStr::from_ptr(name).to_string_lossy().into_owned());
+        libc::freeaddrinfo(found);
+        name.filter(|name| !name.is_empty())
+    }
+}
