@@ -13,6 +13,7 @@ use super::records::{
     BrokerRegistrationChange, ConfigRecord, FeatureLevel, MetadataRecord, OpaqueChange, OpaqueKey,
     PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
 };
+use super::spare_maps::SpareMaps;
 use crate::types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
 };
@@ -48,6 +49,15 @@ pub struct ImageBuilder {
     drafts: HashMap<TopicId, Option<Draft>>,
     /// Ids of the drafts by name, removed ones excepted.
     draft_names: HashMap<TopicName, TopicId>,
+    spares: Spares,
+}
+
+/// Earlier versions of the image's large maps, passed from one builder to the next.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Spares {
+    topics: SpareMaps<TopicName, Arc<Topic>>,
+    topics_by_id: SpareMaps<TopicId, Arc<Topic>>,
+    configs: SpareMaps<ConfigResource, Arc<BTreeMap<String, String>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -60,7 +70,12 @@ struct Draft {
 impl ImageBuilder {
     /// Starts from `image`.
     pub fn new(image: Image) -> Self {
-        Self { image, drafts: HashMap::new(), draft_names: HashMap::new() }
+        Self::with_spares(image, Spares::default())
+    }
+
+    /// Starts from `image` with the spares of the builder that made it.
+    pub(super) fn with_spares(image: Image, spares: Spares) -> Self {
+        Self { image, drafts: HashMap::new(), draft_names: HashMap::new(), spares }
     }
 
     /// Gives `record` its meaning. After an error the builder is of no further use.
@@ -95,28 +110,39 @@ impl ImageBuilder {
     }
 
     /// The changed image, which covers the log up to `end_offset`.
-    pub fn finish(mut self, end_offset: Offset) -> Result<Image, ApplyError> {
-        self.image.end_offset = end_offset;
-        if self.drafts.is_empty() {
-            return Ok(self.image);
-        }
-        let by_name = Arc::make_mut(&mut self.image.topics);
-        let by_id = Arc::make_mut(&mut self.image.topics_by_id);
+    pub fn finish(self, end_offset: Offset) -> Result<Image, ApplyError> {
+        self.finish_with_spares(end_offset).map(|(image, _)| image)
+    }
+
+    /// As [`ImageBuilder::finish`], with the spares for the next builder.
+    pub(super) fn finish_with_spares(
+        self,
+        end_offset: Offset,
+    ) -> Result<(Image, Spares), ApplyError> {
+        let Self { mut image, drafts, mut spares, .. } = self;
+        image.end_offset = end_offset;
         // Removed names first: a topic created again under one of them must win.
-        for id in self.drafts.keys() {
-            if let Some(old) = by_id.remove(id) {
-                self.image.partition_count -= old.partitions.len();
-                by_name.remove(&old.name);
+        for id in drafts.keys() {
+            if let Some(old) = image.topics_by_id.get(id).cloned() {
+                image.partition_count -= old.partitions.len();
+                spares.topics_by_id.make_mut(&mut image.topics_by_id, id).remove(id);
+                spares.topics.make_mut(&mut image.topics, &old.name).remove(&old.name);
             }
         }
-        for (id, draft) in self.drafts {
+        for (id, draft) in drafts {
             let Some(draft) = draft else { continue };
             let topic = Arc::new(draft.finish(id)?);
-            self.image.partition_count += topic.partitions.len();
+            image.partition_count += topic.partitions.len();
+            let by_name = spares.topics.make_mut(&mut image.topics, &topic.name);
             by_name.insert(topic.name.clone(), Arc::clone(&topic));
-            by_id.insert(id, topic);
+            spares.topics_by_id.make_mut(&mut image.topics_by_id, &id).insert(id, topic);
         }
-        Ok(self.image)
+        Ok((image, spares))
+    }
+
+    /// The topics that were created, changed or removed so far.
+    pub(super) fn changed_topics(&self) -> Vec<TopicId> {
+        self.drafts.keys().copied().collect()
     }
 
     /// Id of the topic of that name, changes so far included.
@@ -205,7 +231,7 @@ impl ImageBuilder {
         removed.push_back(id);
         let resource = ConfigResource::Topic(name);
         if self.image.configs.contains_key(&resource) {
-            Arc::make_mut(&mut self.image.configs).remove(&resource);
+            self.spares.configs.make_mut(&mut self.image.configs, &resource).remove(&resource);
         }
         Ok(())
     }
@@ -242,7 +268,7 @@ impl ImageBuilder {
 
     fn set_config(&mut self, record: &ConfigRecord) {
         let resource = ConfigResource::of(record.resource_type, &record.resource_name);
-        let configs = Arc::make_mut(&mut self.image.configs);
+        let configs = self.spares.configs.make_mut(&mut self.image.configs, &resource);
         match &record.value {
             Some(value) => {
                 let overrides = Arc::make_mut(configs.entry(resource).or_default());

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::ConfigResource;
 use super::apply::ImageBuilder;
 use super::directory_choice::{DirectoryChoice, LogDirectories};
 use super::records::{
@@ -14,7 +15,6 @@ use super::records::{
 use super::store::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
-use super::{ConfigResource, Image};
 use crate::env::Random;
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, Uuid};
 
@@ -47,13 +47,13 @@ pub struct Planner {
 impl Planner {
     /// Starts from the newest image; new partitions go to `directories`.
     pub fn new(
-        image: Image,
+        builder: ImageBuilder,
         random: Arc<dyn Random>,
         local: LocalBroker,
         directories: LogDirectories,
     ) -> Self {
-        let directories = DirectoryChoice::new(local.id, &image, directories);
-        Self { builder: ImageBuilder::new(image), random, local, directories, records: Vec::new() }
+        let directories = DirectoryChoice::new(directories);
+        Self { builder, random, local, directories, records: Vec::new() }
     }
 
     /// The records of the change just planned.

@@ -5,7 +5,6 @@
 //! record of the partition names the directory at once, and the log is made there when it is first used.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use super::changes::UNASSIGNED;
 use super::image::{Image, Topic};
@@ -20,12 +19,28 @@ pub struct LogDirectories {
     usable: Vec<DirectoryId>,
     /// Where partitions go that are not there yet. Forgotten at a restart, as in Kafka.
     wishes: HashMap<TopicPartition, DirectoryId>,
+    node: BrokerId,
+    /// How many of the node's partitions each directory holds.
+    partitions: HashMap<DirectoryId, usize>,
 }
 
 impl LogDirectories {
-    /// Nothing is wished for.
-    pub fn new(usable: Vec<DirectoryId>) -> Self {
-        Self { usable, wishes: HashMap::new() }
+    /// The directories of `node`, which hold what the image says. Nothing is wished for.
+    pub fn new(usable: Vec<DirectoryId>, node: BrokerId, image: &Image) -> Self {
+        let mut all = Self { usable, wishes: HashMap::new(), node, partitions: HashMap::new() };
+        image.topics.values().for_each(|topic| all.replace(None, Some(topic)));
+        all
+    }
+
+    /// Follows a change of one topic id.
+    pub fn replace(&mut self, before: Option<&Topic>, after: Option<&Topic>) {
+        for (topic, change) in [(after, 1), (before, -1)] {
+            let states = topic.into_iter().flat_map(|topic| &topic.partitions);
+            for directory in states.filter_map(|state| state.directory_of(self.node)) {
+                let count = self.partitions.entry(directory).or_default();
+                *count = count.saturating_add_signed(change);
+            }
+        }
     }
 
     /// One has failed.
@@ -54,29 +69,25 @@ impl LogDirectories {
 /// Chooses for the partitions of one group of changes.
 #[derive(Debug)]
 pub struct DirectoryChoice {
-    node: BrokerId,
-    topics: Arc<HashMap<TopicName, Arc<Topic>>>,
     directories: Vec<DirectoryId>,
     wishes: HashMap<TopicPartition, DirectoryId>,
-    /// Partitions of each directory, once somebody asked.
+    /// Partitions of each directory.
     counts: Vec<usize>,
 }
 
 impl DirectoryChoice {
-    /// Among `directories`, which hold what the image says.
-    pub fn new(node: BrokerId, image: &Image, directories: LogDirectories) -> Self {
-        let LogDirectories { usable: directories, wishes } = directories;
-        let topics = Arc::clone(&image.topics);
-        Self { node, topics, directories, wishes, counts: Vec::new() }
+    /// Among `directories`.
+    pub fn new(directories: LogDirectories) -> Self {
+        let LogDirectories { usable: directories, wishes, partitions, .. } = directories;
+        let counts =
+            directories.iter().map(|id| partitions.get(id).copied().unwrap_or(0)).collect();
+        Self { directories, wishes, counts }
     }
 
     /// The directory for one more partition; of equals the first.
     pub fn choose(&mut self, topic: Option<&TopicName>, partition: PartitionIndex) -> DirectoryId {
         if let [only] = self.directories[..] {
             return only;
-        }
-        if self.counts.is_empty() {
-            self.count();
         }
         if let Some(at) = self.wished(topic, partition) {
             self.counts[at] += 1;
@@ -96,17 +107,5 @@ impl DirectoryChoice {
         }
         let wish = self.wishes.get(&TopicPartition { topic: topic?.clone(), partition })?;
         self.directories.iter().position(|known| known == wish)
-    }
-
-    /// Looks at every partition: a few microseconds for a thousand, and only where there are several directories.
-    fn count(&mut self) {
-        self.counts = vec![0; self.directories.len()];
-        for state in self.topics.values().flat_map(|topic| &topic.partitions) {
-            let directory = state.directory_of(self.node);
-            let at = self.directories.iter().position(|known| directory == Some(*known));
-            if let Some(at) = at {
-                self.counts[at] += 1;
-            }
-        }
     }
 }

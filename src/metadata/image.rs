@@ -1,7 +1,8 @@
 //! The state that the metadata records add up to, immutable.
 //!
-//! An [`Image`] is a handful of shared maps. Making the next one copies only the maps that change, and of a map only its
-//! pointers: with 10,000 topics that is well under a millisecond.
+//! An [`Image`] is a handful of shared maps; the next one shares those that do not change. The store
+//! does not copy the large ones either (see `spare_maps`), as long as readers let go of an image
+//! when their request is done.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;

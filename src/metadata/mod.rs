@@ -5,6 +5,7 @@
 
 mod apply;
 mod changes;
+mod collisions;
 mod directory_choice;
 mod image;
 pub mod journal;
@@ -12,9 +13,11 @@ mod lifecycle;
 mod opening;
 pub mod records;
 mod serving;
+mod spare_maps;
 mod store;
 
 pub use apply::{ApplyError, ImageBuilder, Replay};
+pub(crate) use collisions::CollisionIndex;
 pub use image::{ConfigResource, Image, METADATA_VERSION, PartitionState, QuorumState, Topic};
 pub use journal::Voter;
 pub use opening::{FoundMetadata, OpenMetadataError, Understood};

@@ -12,7 +12,9 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 
+use super::apply::{ImageBuilder, Spares};
 use super::changes::{LocalBroker, Planner};
+use super::collisions::CollisionIndex;
 use super::directory_choice::LogDirectories;
 use super::image::{ConfigResource, Image};
 use super::journal::{AppendError, BatchWriter, Journal};
@@ -183,6 +185,8 @@ pub struct MetadataStore {
     held: Option<LogDirectory>,
     snapshot_after_bytes: u64,
     image: ArcSwap<Image>,
+    /// Of the newest image.
+    collisions: CollisionIndex,
     queue: Mutex<Vec<Queued>>,
     writer: Mutex<Writer>,
     listeners: RwLock<Vec<ImageListener>>,
@@ -194,6 +198,8 @@ struct Writer {
     end: Option<Arc<io::Error>>,
     /// A snapshot is due once the journal has grown to this.
     next_snapshot_bytes: u64,
+    /// For the next image.
+    spares: Spares,
 }
 
 /// Checks a change and makes its records.
@@ -220,20 +226,23 @@ impl MetadataStore {
     /// it leader of what it may lead. Blocks.
     pub fn lead(args: OpenMetadata, understood: Understood) -> Result<Self, OpenMetadataError> {
         let opened = opening::open(&args, understood)?;
+        let usable = opened.node.log_directories.clone();
         Ok(Self {
             directory: args.directory,
             local: LocalBroker { id: args.node_id, epoch: opened.broker_epoch },
-            directories: Mutex::new(LogDirectories::new(opened.node.log_directories.clone())),
+            directories: Mutex::new(LogDirectories::new(usable, args.node_id, &opened.image)),
             held: None,
             node: opened.node,
             env: args.env,
             snapshot_after_bytes: args.snapshot_after_bytes,
+            collisions: CollisionIndex::of(&opened.image),
             image: ArcSwap::from_pointee(opened.image),
             queue: Mutex::new(Vec::new()),
             writer: Mutex::new(Writer {
                 journal: opened.journal,
                 end: None,
                 next_snapshot_bytes: args.snapshot_after_bytes,
+                spares: Spares::default(),
             }),
             listeners: RwLock::new(Vec::new()),
         })
@@ -242,6 +251,11 @@ impl MetadataStore {
     /// The newest image. Wait-free.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
+    }
+
+    /// The topic names of the newest image, for the check of new ones.
+    pub(crate) fn collisions(&self) -> &CollisionIndex {
+        &self.collisions
     }
 
     /// Calls `listener` with the image before and after each change, on the changing thread, once the change is durable
@@ -412,27 +426,45 @@ impl MetadataStore {
         let now = self.env.clock.wall();
         let random = Arc::clone(&self.env.random);
         let directories = self.directories.lock().clone();
-        let mut planner = Planner::new(old.as_ref().clone(), random, self.local, directories);
+        // Lost if the append fails: they would be spares of an image that is never published.
+        let spares = std::mem::take(&mut writer.spares);
+        let builder = ImageBuilder::with_spares(old.as_ref().clone(), spares);
+        let mut planner = Planner::new(builder, random, self.local, directories);
         let mut batches = writer.journal.writer(now);
         for plan in plans {
             plan(&mut planner);
             // A batch of its own, so that a torn write keeps or loses each change whole.
             put(&mut batches, planner.take_records(), old.metadata_version());
         }
+        let builder = planner.into_builder();
+        let changed = builder.changed_topics();
+        let built = builder.finish_with_spares(batches.next_offset());
+        let (new, spares) = built.expect("changes are checked before their records are made");
         if batches.bytes().is_empty() {
+            writer.spares = spares;
             return Ok(());
         }
         writer.journal.append(&batches, now)?;
-        let image = planner.into_builder().finish(batches.next_offset());
-        let new = Arc::new(image.expect("changes are checked before their records are made"));
+        writer.spares = spares;
+        let new = Arc::new(new);
         self.image.store(Arc::clone(&new));
-        self.directories.lock().fulfilled(&new);
+        self.update_indexes(&old, &new, &changed);
         for listener in self.listeners.read().iter() {
             listener(&old, &new);
         }
         writer.journal.reserve();
         self.snapshot_if_due(writer, &new);
         Ok(())
+    }
+
+    fn update_indexes(&self, old: &Image, new: &Image, changed: &[TopicId]) {
+        let mut directories = self.directories.lock();
+        for id in changed {
+            let [before, after] = [old, new].map(|image| image.topic_by_id(*id).map(Arc::as_ref));
+            directories.replace(before, after);
+            self.collisions.replace(before, after);
+        }
+        directories.fulfilled(new);
     }
 
     /// The changes so far are durable whatever happens here.

@@ -35,7 +35,8 @@ impl Broker {
         missing.sort_unstable();
         missing.dedup();
         let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
-        let planned = create::plan(&CreationRules::of(&self.settings, &image), specs);
+        let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
+        let planned = create::plan(&rules, specs);
         let outcomes = self.carry_out(planned).into_iter();
         outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
     }
@@ -46,7 +47,12 @@ impl Broker {
         name: &'static str,
     ) -> Result<(), CreateTopicError> {
         let failed = self.auto_create(std::iter::once(name)).into_iter().next();
-        failed.map_or(Ok(()), |failed| Err(failed.error))
+        let Some(NotCreated { error, .. }) = failed else { return Ok(()) };
+        // The metadata store logs its own failures.
+        if !matches!(error, CreateTopicError::Storage(_)) {
+            tracing::warn!(topic = name, %error, "cannot create internal topic; its coordinator is unavailable");
+        }
+        Err(error)
     }
 
     fn spec_of(&self, name: &str) -> TopicSpec {

@@ -1,6 +1,6 @@
 //! CreateTopics: checks of one topic after the other, then one append for all that passed.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use super::internal::CLUSTER_METADATA;
@@ -8,8 +8,10 @@ use super::placement::{self, Assignment, InvalidAssignment};
 use super::{BATCH_RECORDS_MAX, Mode};
 use crate::broker::Broker;
 use crate::broker::configs::BrokerConfigs;
-use crate::config::{BrokerSettings, InvalidOverride, validate_topic_overrides};
-use crate::metadata::{Image, MetadataError, NewTopic};
+use crate::config::{
+    BrokerSettings, InvalidOverride, ineffective_overrides, table, validate_topic_overrides,
+};
+use crate::metadata::{CollisionIndex, Image, MetadataError, NewTopic};
 use crate::types::{BrokerId, InvalidTopicName, TopicId, TopicName};
 
 /// Topics to create.
@@ -152,7 +154,7 @@ impl Broker {
     pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
         let _changes = self.changes.lock();
         let image = self.metadata.image();
-        let rules = CreationRules::of(&self.settings, &image);
+        let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
         let planned = plan(&rules, request.topics);
         let created = match request.mode {
             Mode::Apply => self.carry_out(planned),
@@ -177,6 +179,9 @@ impl Broker {
         let mut ids = ids.into_iter();
         let mut settle = |topic: PlannedTopic| -> Result<Laid, CreateTopicError> {
             let id = ids.next().expect("the store answers one result per topic")?;
+            for warning in ineffective_overrides(&topic.configs, table::topic) {
+                tracing::warn!(topic = %topic.name, "topic config {warning}");
+            }
             Ok(Laid { id, topic })
         };
         planned.into_iter().map(|p| (p.name, p.result.and_then(&mut settle))).collect()
@@ -195,17 +200,23 @@ pub(super) struct CreationRules<'a> {
     partitions: i32,
     replication_factor: i16,
     image: &'a Image,
+    collisions: &'a CollisionIndex,
     configs: BrokerConfigs,
 }
 
 impl<'a> CreationRules<'a> {
     /// Those of a broker with these settings at this image.
-    pub(super) fn of(settings: &Arc<BrokerSettings>, image: &'a Image) -> Self {
+    pub(super) fn of(
+        settings: &Arc<BrokerSettings>,
+        image: &'a Image,
+        collisions: &'a CollisionIndex,
+    ) -> Self {
         Self {
             node: settings.node_id,
             partitions: settings.num_partitions,
             replication_factor: settings.default_replication_factor,
             image,
+            collisions,
             configs: BrokerConfigs::at(settings, image),
         }
     }
@@ -263,7 +274,6 @@ impl PlannedTopic {
 pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<Planned> {
     let (unique, repeated) = without_repetitions(specs);
     let asked: usize = unique.iter().map(|spec| partitions_asked(rules, spec)).sum();
-    let collisions = Collisions::default();
     let check = |spec: TopicSpec| {
         let result = if repeated.contains(&spec.name) {
             Err(CreateTopicError::Duplicate)
@@ -272,7 +282,7 @@ pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<Plan
         } else if asked > BATCH_RECORDS_MAX {
             Err(CreateTopicError::TooManyPartitions)
         } else {
-            plan_one(rules, &collisions, &spec)
+            plan_one(rules, &spec)
         };
         Planned { name: spec.name, result }
     };
@@ -314,13 +324,9 @@ fn within_batch(mut planned: Vec<Planned>) -> Vec<Planned> {
     planned
 }
 
-fn plan_one(
-    rules: &CreationRules<'_>,
-    collisions: &Collisions,
-    spec: &TopicSpec,
-) -> Result<PlannedTopic, CreateTopicError> {
+fn plan_one(rules: &CreationRules<'_>, spec: &TopicSpec) -> Result<PlannedTopic, CreateTopicError> {
     let name = TopicName::new(&spec.name)?;
-    if let Some(existing) = collisions.find(rules.image, &name) {
+    if let Some(existing) = rules.collisions.find(&name) {
         return Err(CreateTopicError::Collides { name, existing });
     }
     if rules.image.topic(name.as_str()).is_some() {
@@ -385,30 +391,4 @@ fn place_as_told(
     let placed = placement::by_index(rules.node, &spec.assignments)?;
     let replicas = placed.first().map_or(1, Vec::len);
     Ok((placed, i16::try_from(replicas).unwrap_or(i16::MAX)))
-}
-
-/// Finds topics whose names differ in `.` and `_` only: their metrics would have one name in Kafka.
-#[derive(Debug, Default)]
-struct Collisions(std::cell::OnceCell<HashMap<String, TopicName>>);
-
-impl Collisions {
-    /// A topic of the image that `name` collides with. The index over the image is built when the first name needs it.
-    fn find(&self, image: &Image, name: &TopicName) -> Option<TopicName> {
-        if !may_collide(name) || image.topic(name.as_str()).is_some() {
-            return None;
-        }
-        let of_image = || {
-            let names = image.topics.keys().filter(|name| may_collide(name));
-            names.map(|name| (merged(name), name.clone())).collect()
-        };
-        self.0.get_or_init(of_image).get(&merged(name)).cloned()
-    }
-}
-
-fn may_collide(name: &TopicName) -> bool {
-    name.as_str().contains(['.', '_'])
-}
-
-fn merged(name: &TopicName) -> String {
-    name.as_str().replace('.', "_")
 }

@@ -10,7 +10,7 @@ use super::grow::{self, GrowTopicError, TopicGrowth};
 use super::placement::{self, Assignment, InvalidAssignment};
 use super::{BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, internal};
 use crate::config::BrokerSettings;
-use crate::metadata::{Image, PartitionState, Topic};
+use crate::metadata::{CollisionIndex, Image, PartitionState, Topic};
 use crate::types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, Uuid};
 
 const NODE: BrokerId = BrokerId::new(1);
@@ -49,7 +49,8 @@ fn image(names: &[&str]) -> Image {
 
 fn plan(image: &Image, specs: Vec<TopicSpec>) -> Vec<(String, Option<CreateTopicError>)> {
     let settings = Arc::new(BrokerSettings { node_id: NODE, ..BrokerSettings::default() });
-    let planned = create::plan(&CreationRules::of(&settings, image), specs);
+    let collisions = CollisionIndex::of(image);
+    let planned = create::plan(&CreationRules::of(&settings, image, &collisions), specs);
     planned.into_iter().map(|topic| (topic.name, topic.result.err())).collect()
 }
 

@@ -1,0 +1,108 @@
+//! Changes a shared hash map without copying it.
+//!
+//! Readers get the image's plain `HashMap`s, so a lookup costs the least it can. A map that
+//! readers hold must not change, and copying it for each change would cost as much as there are
+//! topics. So the maps of earlier images are kept as spares, each with the keys that have changed
+//! since. Once no reader holds a spare, updating those keys turns it into the next map. Only if
+//! readers hold all spares is the map copied.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+
+/// Most spares of one map; the oldest is dropped for a new one.
+const SPARES_MAX: usize = 4;
+
+/// A spare is dropped when it lacks this many changes plus a quarter of the map: by then a copy
+/// costs no more than a few entries for each change that was made.
+const STALE_KEYS_MIN: usize = 64;
+
+/// Earlier versions of one map. Every change of that map must go through [`SpareMaps::make_mut`].
+#[derive(Clone, Debug)]
+pub(super) struct SpareMaps<K, V> {
+    /// Oldest first.
+    spares: Vec<Spare<K, V>>,
+}
+
+#[derive(Clone, Debug)]
+struct Spare<K, V> {
+    map: Arc<HashMap<K, V>>,
+    /// It equals the current map except at these keys.
+    stale_keys: Vec<K>,
+}
+
+impl<K, V> Default for SpareMaps<K, V> {
+    fn default() -> Self {
+        Self { spares: Vec::new() }
+    }
+}
+
+impl<K: Clone + Eq + Hash, V: Clone> SpareMaps<K, V> {
+    /// As [`Arc::make_mut`], for a caller that changes nothing but the entry of `key`.
+    pub(super) fn make_mut<'m>(
+        &mut self,
+        map: &'m mut Arc<HashMap<K, V>>,
+        key: &K,
+    ) -> &'m mut HashMap<K, V> {
+        if Arc::get_mut(map).is_none() {
+            let next = self.reuse(map).unwrap_or_else(|| Arc::new(HashMap::clone(map)));
+            if self.spares.len() == SPARES_MAX {
+                self.spares.remove(0);
+            }
+            self.spares.push(Spare { map: std::mem::replace(map, next), stale_keys: Vec::new() });
+        }
+        let stale_keys_max = STALE_KEYS_MIN + map.len() / 4;
+        self.spares.retain_mut(|spare| {
+            spare.stale_keys.push(key.clone());
+            spare.stale_keys.len() <= stale_keys_max
+        });
+        Arc::make_mut(map)
+    }
+
+    /// The newest spare that no reader holds, made equal to `current`.
+    fn reuse(&mut self, current: &HashMap<K, V>) -> Option<Arc<HashMap<K, V>>> {
+        let free = self.spares.iter_mut().rposition(|spare| Arc::get_mut(&mut spare.map).is_some());
+        let Spare { mut map, stale_keys } = self.spares.remove(free?);
+        let entries = Arc::make_mut(&mut map);
+        for key in stale_keys {
+            match current.get(&key) {
+                Some(value) => entries.insert(key, value.clone()),
+                None => entries.remove(&key),
+            };
+        }
+        assert_eq!(entries.len(), current.len(), "a change of the map was not recorded");
+        Some(map)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// Each step sets or removes a key; a reader then keeps that version in one of six slots.
+        #[test]
+        fn every_version_stays_as_it_was_published(
+            steps in prop::collection::vec((0..12_u8, any::<Option<u8>>(), 0..9_usize), 0..200),
+        ) {
+            let (mut spares, mut map) = (SpareMaps::default(), Arc::new(HashMap::new()));
+            let mut model = HashMap::new();
+            let mut readers = vec![(Arc::clone(&map), model.clone()); 6];
+            for (key, value, reader) in steps {
+                for entries in [spares.make_mut(&mut map, &key), &mut model] {
+                    match value {
+                        Some(value) => entries.insert(key, value),
+                        None => entries.remove(&key),
+                    };
+                }
+                prop_assert_eq!(&*map, &model);
+                if let Some(reader) = readers.get_mut(reader) {
+                    *reader = (Arc::clone(&map), model.clone());
+                }
+                prop_assert!(readers.iter().all(|(held, expected)| **held == *expected));
+            }
+        }
+    }
+}
