@@ -5,6 +5,7 @@
 
 use std::io::{self, Write};
 use std::process::ExitCode;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use clap::Parser;
@@ -22,6 +23,13 @@ const USAGE: u8 = 2;
 /// A clean stop that takes longer than this is given up: the next start recovers.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 
+/// Signals that follow the first within this time are taken for copies of it: `timeout` and some
+/// supervisors signal both the process and its group.
+const REPEATED_SIGNAL_GRACE: Duration = Duration::from_secs(1);
+
+/// How long the broker waits for standard output or standard error to take a line.
+const WRITE_WITHIN: Duration = Duration::from_secs(1);
+
 /// Stack of a thread: the deepest call of the broker needs a few KiB, and only touched pages count.
 const STACK_BYTES: usize = 1024 * 1024;
 
@@ -33,7 +41,10 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let ended = match arguments.command {
         Some(command) => run_command(command),
-        None => run_broker(&env, &arguments.broker),
+        None => run_broker(&env, &arguments.broker).or_else(|failure| {
+            write_line(io::stderr, format!("highwater: {}", failure.text));
+            Ok(ExitCode::from(failure.code))
+        }),
     };
     match ended {
         Ok(code) => code,
@@ -113,6 +124,9 @@ fn log_notes(loaded: &Loaded) {
             tracing::info!("{note}");
         }
     }
+    for warning in loaded.warnings() {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// Starts, says so, serves until a signal or a failure, stops.
@@ -124,7 +138,7 @@ async fn serve(env: &Env, settings: BrokerSettings) -> Result<ExitCode, Failure>
     let running = app::start(StartArgs { env: env.clone(), settings })
         .await
         .map_err(|e| failed(e.to_string()))?;
-    announce(env, &running, durability).map_err(|e| Failure::new(1, e))?;
+    announce(env, &running, durability);
     let code = tokio::select! {
         name = signals.next() => {
             tracing::info!(signal = name, "stopping");
@@ -142,7 +156,7 @@ async fn stop(running: Running, signals: &mut Signals) -> Result<(), Failure> {
             tracing::info!("stopped");
             Ok(())
         }
-        name = signals.next() => Err(Failure::new(1, format!("{name} again: ended without a clean stop"))),
+        name = signals.repeated() => Err(Failure::new(1, format!("{name} again: ended without a clean stop"))),
         () = tokio::time::sleep(STOP_WITHIN) => {
             Err(Failure::new(1, format!("not stopped after {STOP_WITHIN:?}: ended without a clean stop")))
         }
@@ -150,7 +164,7 @@ async fn stop(running: Running, signals: &mut Signals) -> Result<(), Failure> {
 }
 
 /// The one line that says where the broker is, whatever the log level.
-fn announce(env: &Env, running: &Running, durability: Durability) -> io::Result<()> {
+fn announce(env: &Env, running: &Running, durability: Durability) {
     let listed = |items: Vec<String>| items.join(", ");
     let settings = &running.broker().settings;
     let addresses = listed(running.addresses().iter().map(ToString::to_string).collect());
@@ -165,34 +179,67 @@ fn announce(env: &Env, running: &Running, durability: Durability) -> io::Result<
     };
     let version = env!("CARGO_PKG_VERSION");
     let ready_ms = env.clock.monotonic().as_millis();
-    let mut out = io::stdout().lock();
-    writeln!(
-        out,
+    let line = format!(
         "highwater {version} listening on {addresses}{http}, data in {directories}, durability {durability}, ready in \
          {ready_ms} ms"
-    )?;
-    out.flush()
+    );
+    write_line(io::stdout, line);
 }
 
-/// SIGTERM and SIGINT.
+/// Writes a line on a thread of its own, so that a stream that is full, closed or not read can
+/// neither end the broker nor keep it from handling signals.
+fn write_line<W: Write + 'static>(stream: fn() -> W, line: String) {
+    let write = move || drop(stream().write_all(format!("{line}\n").as_bytes()));
+    let (done, finished) = mpsc::channel::<()>();
+    let on_thread = write.clone();
+    let spawned = env::spawn_thread("write-line", move || {
+        on_thread();
+        drop(done);
+    });
+    match spawned {
+        Ok(_) => finished.recv_timeout(WRITE_WITHIN).unwrap_or(()),
+        Err(_) => write(),
+    }
+}
+
+/// The signals that stop the broker: SIGTERM, SIGINT and, as in Kafka, SIGHUP.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    /// `None` under `nohup`.
+    hangup: Option<Signal>,
 }
 
 impl Signals {
     fn new() -> io::Result<Self> {
+        let hangup = (!env::is_hangup_ignored()).then(|| signal(SignalKind::hangup()));
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
+            hangup: hangup.transpose()?,
         })
     }
 
     /// The name of the next one. Cancel safe.
     async fn next(&mut self) -> &'static str {
+        let hangup = self.hangup.as_mut();
         tokio::select! {
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",
+            Some(()) = async { hangup?.recv().await } => "SIGHUP",
         }
+    }
+
+    /// The name of a second signal that asks to abandon the clean stop. SIGHUP never does: it
+    /// only says that the terminal has gone.
+    async fn repeated(&mut self) -> &'static str {
+        self.hangup = None;
+        let copies = async {
+            loop {
+                self.next().await;
+            }
+        };
+        let _: Result<(), _> = tokio::time::timeout(REPEATED_SIGNAL_GRACE, copies).await;
+        self.next().await
     }
 }

@@ -11,8 +11,12 @@
 #[path = "support/data_directories.rs"]
 #[allow(dead_code, reason = "each test uses a part of it")]
 mod data_directories;
+#[path = "app/operation.rs"]
+mod operation;
 #[path = "app/process.rs"]
 mod process;
+#[path = "app/scaling.rs"]
+mod scaling;
 #[path = "support/strict_check.rs"]
 #[allow(dead_code, reason = "each test uses a part of it")]
 mod strict_check;
@@ -148,7 +152,11 @@ fn a_second_signal_ends_at_once() {
     // It has seen the first one when it accepts no longer.
     while TcpStream::connect(process.address()).is_ok() {}
     let begin = Instant::now();
-    process.signal(libc::SIGTERM);
+    // Those of the first second count as copies of the first one.
+    while process.ended().is_none() {
+        process.signal(libc::SIGTERM);
+        std::thread::sleep(Duration::from_millis(50));
+    }
     assert_eq!(process.wait(), Some(1));
     assert!(begin.elapsed() < Duration::from_secs(3), "{:?}", begin.elapsed());
     assert!(!has_clean_mark(directory.path()));

@@ -7,9 +7,9 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
@@ -18,6 +18,38 @@ use crate::env;
 
 /// Most lines that wait to be written.
 pub const QUEUED_LINES_MAX: usize = 4096;
+
+/// How long the end of the process waits for queued lines; standard output may be blocked for good.
+const FLUSH_WITHIN: Duration = Duration::from_secs(2);
+
+/// The filter of the process-wide subscriber.
+static FILTER: Mutex<ActiveFilter> =
+    Mutex::new(ActiveFilter { root: LevelFilter::INFO, directives: Vec::new(), reload: None });
+
+struct ActiveFilter {
+    /// The level of everything that no directive names.
+    root: LevelFilter,
+    /// Those such as `highwater::log=debug`.
+    directives: Vec<String>,
+    /// `None` unless [`start_logging`] has installed the subscriber.
+    reload: Option<Box<dyn Fn(EnvFilter) + Send>>,
+}
+
+/// The level of everything that has no level of its own in the filter.
+pub(crate) fn root_log_level() -> LevelFilter {
+    FILTER.lock().root
+}
+
+/// Changes that level until the process ends.
+pub(crate) fn set_root_log_level(level: LevelFilter) {
+    let mut filter = FILTER.lock();
+    tracing::warn!(from = %filter.root, to = %level, "changing the root log level");
+    filter.root = level;
+    if let Some(reload) = &filter.reload {
+        let directives = EnvFilter::builder().parse_lossy(filter.directives.join(","));
+        reload(directives.add_directive(level.into()));
+    }
+}
 
 /// The filter is not understood.
 #[derive(Debug, thiserror::Error)]
@@ -45,47 +77,63 @@ fn parse_filter(filter: &str) -> Result<EnvFilter, InvalidLogFilter> {
     EnvFilter::builder().parse(filter).map_err(|e| invalid(e.to_string()))
 }
 
-/// Log lines of this process go to standard output from now on. Dropping it writes what waits.
+/// Log lines of this process go to standard output from now on. Dropping it writes what waits,
+/// unless that takes more than two seconds.
 #[derive(Debug)]
 pub struct Logging {
     lines: Arc<Lines>,
-    writer: Option<JoinHandle<()>>,
 }
 
 /// Starts logging; `filter` says what. Without effect on the filter of a process that logs already.
 pub fn start_logging(filter: &str) -> Result<Logging, InvalidLogFilter> {
-    let filter = parse_filter(filter)?;
+    let parsed = parse_filter(filter)?;
     let (sender, receiver) = sync_channel(QUEUED_LINES_MAX);
-    let lines = Arc::new(Lines { sender: Mutex::new(Some(sender)), dropped: AtomicU64::new(0) });
+    let lines = Arc::new(Lines { sender: Mutex::new(Some(sender)), ..Lines::default() });
     let for_writer = Arc::clone(&lines);
+    // Not joined: `Lines::finished` tells when it has ended.
     let writer = env::spawn_thread("log-writer", move || {
-        write_lines(&receiver, &for_writer, &mut io::stdout())
+        write_lines(&receiver, &for_writer, &mut io::stdout());
+        *for_writer.is_finished.lock() = true;
+        for_writer.finished.notify_all();
     });
-    let subscriber = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    *lines.is_finished.lock() = writer.is_err();
+    let builder = tracing_subscriber::fmt()
         .with_ansi(false)
         .with_writer(LineWriter(Arc::clone(&lines)))
-        .finish();
+        .with_env_filter(parsed)
+        .with_filter_reloading();
+    let handle = builder.reload_handle();
     // Fails only in a process that logs already; then that one's settings hold.
-    let _ = tracing::subscriber::set_global_default(subscriber);
-    Ok(Logging { lines, writer: writer.ok() })
+    if tracing::subscriber::set_global_default(builder.finish()).is_ok() {
+        let parts = || filter.split(',').map(str::trim).filter(|part| !part.is_empty());
+        let level = |part: &str| part.parse::<LevelFilter>().ok();
+        *FILTER.lock() = ActiveFilter {
+            root: parts().filter_map(level).next_back().unwrap_or(LevelFilter::OFF),
+            directives: parts().filter(|part| level(part).is_none()).map(str::to_owned).collect(),
+            // The global subscriber is never dropped, so this cannot fail.
+            reload: Some(Box::new(move |filter| drop(handle.reload(filter)))),
+        };
+    }
+    Ok(Logging { lines })
 }
 
 impl Drop for Logging {
     fn drop(&mut self) {
         // Without a sender the thread ends once it has written what waits.
         self.lines.sender.lock().take();
-        if let Some(writer) = self.writer.take() {
-            let _ = writer.join();
-        }
+        let mut is_finished = self.lines.is_finished.lock();
+        self.lines.finished.wait_while_for(&mut is_finished, |done| !*done, FLUSH_WITHIN);
     }
 }
 
 /// Lines on their way to the writing thread.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Lines {
     sender: Mutex<Option<SyncSender<Vec<u8>>>>,
     dropped: AtomicU64,
+    /// The writing thread has ended, or never started.
+    is_finished: Mutex<bool>,
+    finished: Condvar,
 }
 
 fn write_lines(receiver: &Receiver<Vec<u8>>, lines: &Lines, out: &mut impl Write) {

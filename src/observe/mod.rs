@@ -13,6 +13,7 @@ mod tests;
 
 pub use health::{Health, OfflineDirectory, Phase};
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
+pub(crate) use logging::{root_log_level, set_root_log_level};
 pub use metric::{Counter, Durations, Gauge, Label, PerApi, PerLabel, PerVersion};
 pub use metrics::{
     AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom, header,

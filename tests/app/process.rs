@@ -12,14 +12,14 @@ pub(crate) struct Process {
     address: SocketAddr,
 }
 
-const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 
 /// The binary without the settings of whoever runs the tests.
 fn command() -> Command {
     command_of(BINARY)
 }
 
-fn command_of(program: &str) -> Command {
+pub(crate) fn command_of(program: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars() {
         if name.starts_with("KAFKA_") || name.starts_with("HIGHWATER_") || name == "RUST_LOG" {

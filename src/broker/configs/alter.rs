@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use tracing::level_filters::LevelFilter;
+
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
-use super::{Broker, BrokerConfigs};
+use super::{Broker, BrokerConfigs, loggers};
 use crate::broker::topics::Mode;
 use crate::config::{
     self, BrokerScope, InvalidBrokerOverride, InvalidGroupOverride, InvalidOverride,
@@ -14,6 +16,7 @@ use crate::config::{
     validate_changes, validate_group_overrides, validate_topic_overrides,
 };
 use crate::metadata::{ConfigChange, ConfigResource, Image};
+use crate::observe;
 use crate::types::{BrokerId, InvalidTopicName, TopicName};
 
 /// Longest value, in bytes (Kafka writes its length in 15 bits).
@@ -158,15 +161,18 @@ impl Broker {
     }
 
     fn write_changes(&self, mut planned: Vec<PlannedChange>) -> Vec<AlterConfigOutcome> {
+        planned.iter().filter_map(|p| p.log_level).for_each(observe::set_root_log_level);
         let passed = planned.iter_mut().filter_map(|p| p.result.as_mut().ok());
         let changes: Vec<ConfigChange> = passed.flat_map(std::mem::take).collect();
         if changes.is_empty() {
             return planned.into_iter().map(PlannedChange::outcome).collect();
         }
+        changes.iter().for_each(warn_if_ineffective);
         match self.metadata.change_configs(changes) {
             Ok(()) => self.apply_image(),
             Err(error) => {
-                for change in planned.iter_mut().filter(|p| p.result.is_ok()) {
+                let stored = |p: &&mut PlannedChange| p.result.is_ok() && p.log_level.is_none();
+                for change in planned.iter_mut().filter(stored) {
                     change.result = Err(AlterConfigError::Storage(error.to_string()));
                 }
             }
@@ -175,10 +181,26 @@ impl Broker {
     }
 }
 
+/// Kafka's tools expect such a config to be accepted, so the log has to say that it does nothing.
+fn warn_if_ineffective(change: &ConfigChange) {
+    let Some(value) = &change.value else { return };
+    let row_of = match change.resource {
+        ConfigResource::Topic(_) => config::table::topic,
+        ConfigResource::Group(_) => config::table::group,
+        _ => config::table::broker,
+    };
+    let set = Overrides::from([(change.key.clone(), value.clone())]);
+    for warning in config::ineffective_overrides(&set, row_of) {
+        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
+    }
+}
+
 /// A resource with the changes that it needs.
 pub(super) struct PlannedChange {
     resource: ResourceName,
     pub(super) result: Result<Vec<ConfigChange>, AlterConfigError>,
+    /// The new level of the root logger.
+    log_level: Option<LevelFilter>,
 }
 
 impl PlannedChange {
@@ -208,7 +230,9 @@ impl Plan<'_> {
             } else {
                 self.one(&change)
             };
-            PlannedChange { resource: change.resource, result }
+            let sets_level = result.is_ok() && change.resource.kind == ResourceType::BrokerLogger;
+            let log_level = sets_level.then(|| loggers::requested_level(&change.change).ok()?);
+            PlannedChange { resource: change.resource, result, log_level: log_level.flatten() }
         };
         resources.into_iter().map(plan).collect()
     }
@@ -272,17 +296,16 @@ impl Plan<'_> {
         Ok(differences(&resource, &present, &after))
     }
 
-    /// There are no loggers with levels of their own, so only "nothing" can be set.
+    /// A log level is not stored, so it needs no records.
     fn loggers(
         &self,
         name: &str,
         change: &KeyChange,
     ) -> Result<Vec<ConfigChange>, AlterConfigError> {
-        self.broker_resource(name)?;
-        match first_key(change) {
-            Some(logger) => Err(AlterConfigError::UnknownLogger(logger)),
-            None => Ok(Vec::new()),
+        if self.broker_resource(name)? == ConfigResource::ClusterDefault {
+            return Err(AlterConfigError::BrokerNotANumber(String::new()));
         }
+        loggers::requested_level(change).map(|_| Vec::new())
     }
 
     fn broker_resource(&self, name: &str) -> Result<ConfigResource, AlterConfigError> {

@@ -114,12 +114,11 @@ impl Broker {
         }
     }
 
-    /// Log levels are set at start; there are no loggers with levels of their own.
     fn logger_configs(&self, name: &str) -> Result<Vec<DescribedConfig>, DescribeConfigError> {
         let node = self.settings.node_id;
         match broker_resource(node, name) {
             Ok(ConfigResource::ClusterDefault) => Err(DescribeConfigError::LoggersOfNoBroker),
-            Ok(_) => Ok(Vec::new()),
+            Ok(_) => Ok(super::loggers::describe()),
             Err(NotThisBroker::NotANumber) => {
                 Err(DescribeConfigError::BrokerNotANumber(name.to_owned()))
             }

@@ -6,6 +6,7 @@
 
 mod alter;
 mod describe;
+mod loggers;
 mod resource;
 #[cfg(test)]
 mod tests;

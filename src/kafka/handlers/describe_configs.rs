@@ -23,6 +23,9 @@ const RESPONSE_BYTES_MAX: usize = 32 << 20;
 const TOPIC_BYTES: usize = 16 * 1024;
 const BROKER_BYTES: usize = 10 * TOPIC_BYTES;
 
+/// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
+const LOGGER_SOURCE: i8 = 6;
+
 /// `ConfigType.UNKNOWN`.
 const UNKNOWN_TYPE: i8 = 0;
 
@@ -141,7 +144,11 @@ impl Show {
         asked: &DescribeConfigsResource,
         configs: &[DescribedConfig],
     ) -> DescribeConfigsResult {
-        result(asked).with_configs(configs.iter().map(|config| self.config(config)).collect())
+        let mut shown: Vec<_> = configs.iter().map(|config| self.config(config)).collect();
+        if asked.resource_type == ResourceType::BrokerLogger.code() {
+            shown.iter_mut().for_each(|config| config.config_source = LOGGER_SOURCE);
+        }
+        result(asked).with_configs(shown)
     }
 
     fn config(&self, config: &DescribedConfig) -> DescribeConfigsResourceResult {

@@ -1,7 +1,7 @@
 //! Listening sockets.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener as StdListener};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener as StdListener};
 
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, lookup_host};
@@ -54,9 +54,12 @@ pub async fn bind(settings: &BrokerSettings) -> Result<Bound, BindError> {
     for listener in &settings.listeners {
         let address = resolve(listener).await?;
         let to_error = |source| BindError::Bind { name: listener.name.clone(), address, source };
-        let socket = listen(address, settings).map_err(to_error)?;
+        let socket = listen_dual_stack(address, settings).map_err(to_error)?;
         let socket = TcpListener::from_std(socket).map_err(to_error)?;
-        bound.addresses.push(socket.local_addr().map_err(to_error)?);
+        // The dual-stack wildcard is still reported as 0.0.0.0, as by Kafka.
+        let mut reported = address;
+        reported.set_port(socket.local_addr().map_err(to_error)?.port());
+        bound.addresses.push(reported);
         bound.sockets.push(socket);
     }
     Ok(bound)
@@ -77,6 +80,23 @@ async fn resolve(listener: &Listener) -> Result<SocketAddr, BindError> {
         lookup_host((host, listener.port)).await.map_err(to_error)?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.first().copied().ok_or_else(|| to_error(io::ErrorKind::NotFound.into()))
+}
+
+/// As in Java, the IPv4 wildcard also accepts IPv6 clients, unless the system has no IPv6 or
+/// another listener has the same port on an IPv6 address.
+fn listen_dual_stack(address: SocketAddr, settings: &BrokerSettings) -> io::Result<StdListener> {
+    let port = address.port();
+    let is_shared = port != 0 && settings.listeners.iter().filter(|l| l.port == port).count() > 1;
+    if address.is_ipv6() || !address.ip().is_unspecified() || is_shared {
+        return listen(address, settings);
+    }
+    listen((Ipv6Addr::UNSPECIFIED, port).into(), settings).or_else(|error| match error.kind() {
+        io::ErrorKind::AddrInUse => Err(error),
+        _ => {
+            tracing::debug!(%error, port, "cannot listen on IPv6; listening on IPv4 only");
+            listen(address, settings)
+        }
+    })
 }
 
 fn listen(address: SocketAddr, settings: &BrokerSettings) -> io::Result<StdListener> {

@@ -114,7 +114,9 @@ impl Connections {
                 self.limits.room().await;
             }
             match socket.accept().await {
-                Ok((stream, address)) => {
+                Ok((stream, mut address)) => {
+                    // A dual-stack socket reports IPv4 clients as ::ffff:a.b.c.d.
+                    address.set_ip(address.ip().to_canonical());
                     self.hold_back(listener).await;
                     match self.limits.admit(address.ip()).await {
                         Some(admission) => {
