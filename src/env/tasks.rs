@@ -4,6 +4,7 @@ use std::future::Future;
 use std::io;
 use std::thread;
 
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 /// Niceness of background threads: about a tenth of the time of a normal one where both want it all.
@@ -41,12 +42,17 @@ pub fn give_way() {
     thread::yield_now();
 }
 
-/// Starts a thread of its own for work that lives as long as the broker.
+/// Starts a thread of its own for work that lives as long as the broker. It inherits the caller's
+/// async runtime, so that it can wake components that spawn tasks, such as coordinators.
 #[expect(clippy::disallowed_methods, reason = "this is the seam that spawns")]
 pub fn spawn_thread<F, T>(name: &str, work: F) -> io::Result<thread::JoinHandle<T>>
 where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    thread::Builder::new().name(name.to_owned()).spawn(work)
+    let runtime = Handle::try_current().ok();
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let _context = runtime.as_ref().map(Handle::enter);
+        work()
+    })
 }

@@ -369,3 +369,19 @@ async fn what_cannot_be_moved_is_said() {
     assert!(matches!(refused, Err(MoveRequestError::NameTooLong)), "{refused:?}");
     life.stop().await;
 }
+
+/// The mover changes the metadata on its own thread, and that wakes the group coordinator.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_completes_while_a_group_coordinator_is_loaded() {
+    let node = Node::with_directories(2);
+    let life = node.start();
+    life.create("t", 2, &[]);
+    life.send_value("t", "kept").await;
+    life.committed("group", "t", false).await;
+    let target = elsewhere(&node, &life, "t");
+    begin_move(&life, "t", &target).unwrap();
+    ended(&life, "t").await;
+    assert_eq!(place(&life, "t"), target);
+    assert_eq!(life.values("t", 0, 0).await, [(0, "kept".to_owned())]);
+    life.stop().await;
+}
