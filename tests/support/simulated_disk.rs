@@ -13,7 +13,7 @@
 //! [`SimulatedDisk::limit`] makes it small, [`SimulatedDisk::fail_after`] and [`SimulatedDisk::break_at`] make it break,
 //! [`SimulatedDisk::cut_power_at`] remembers what it was like at one moment, while everything goes on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -45,6 +45,8 @@ struct State {
     failing_sync: Option<usize>,
     power_cut_at: Option<usize>,
     denied: Option<PathBuf>,
+    /// Lock files can be removed, but are not listed and take no space.
+    lock_files: BTreeSet<PathBuf>,
     /// As it was when the power was cut.
     then: Option<Box<State>>,
 }
@@ -174,6 +176,7 @@ impl SimulatedDisk {
             failing_sync: None,
             power_cut_at: None,
             denied: None,
+            lock_files: BTreeSet::new(),
             then: None,
         })))
     }
@@ -305,6 +308,9 @@ impl SimulatedDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
+        if state.lock_files.remove(path) && state.entry(path).is_none() {
+            return Ok(());
+        }
         state.entry(path).ok_or(io::ErrorKind::NotFound)?;
         state.touch(Touch::Change)?;
         let (parent, name) = split(path);
@@ -555,6 +561,7 @@ impl FileSystem for SimulatedDisk {
         impl FileLock for Lock {}
         let opened = self.state().touch(Touch::Open);
         opened.map_err(|source| LockError::Io { path: path.to_owned(), source })?;
+        self.state().lock_files.insert(path.to_owned());
         Ok(Box::new(Lock))
     }
 

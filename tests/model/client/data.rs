@@ -1,0 +1,113 @@
+//! Requests that write, read and delete records.
+
+use bytes::Bytes;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    DeleteRecordsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,
+};
+
+use super::{Reply, TopicPartition, TransactionalId, check, text, topic_name};
+use crate::node::Node;
+
+/// The timestamps of ListOffsets that ask for the high watermark and the log start offset.
+pub const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+
+const TIMEOUT_MS: i32 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acks {
+    /// Survives a kill, but not a power cut or a failed sync.
+    Leader = 1,
+    All = -1,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    ReadUncommitted = 0,
+    ReadCommitted = 1,
+}
+
+/// Returns the base offset.
+pub fn produce(
+    node: &mut Node,
+    partition: TopicPartition,
+    batch: Bytes,
+    acks: Acks,
+    transactional_id: Option<TransactionalId>,
+) -> Reply<i64> {
+    let data =
+        PartitionProduceData::default().with_index(partition.index).with_records(Some(batch));
+    let topic = TopicProduceData::default()
+        .with_name(topic_name(partition.topic))
+        .with_partition_data(vec![data]);
+    let request = ProduceRequest::default()
+        .with_acks(acks as i16)
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_transactional_id(transactional_id.map(|id| text(id.name).into()))
+        .with_topic_data(vec![topic]);
+    let version = if transactional_id.is_some_and(|id| id.uses_version_2) { 12 } else { 9 };
+    let produced = node.call(version, &request)?.responses.remove(0).partition_responses.remove(0);
+    check(produced.error_code).map(|()| produced.base_offset)
+}
+
+pub fn fetch(
+    node: &mut Node,
+    partition: TopicPartition,
+    offset: i64,
+    isolation: Isolation,
+    bytes_max: i32,
+) -> Reply<PartitionData> {
+    let position = FetchPartition::default()
+        .with_partition(partition.index)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(bytes_max);
+    let topic = FetchTopic::default()
+        .with_topic(topic_name(partition.topic))
+        .with_partitions(vec![position]);
+    let request =
+        FetchRequest::default().with_isolation_level(isolation as i8).with_topics(vec![topic]);
+    let mut response = node.call(12, &request)?;
+    check(response.error_code)?;
+    let fetched = response.responses.remove(0).partitions.remove(0);
+    check(fetched.error_code).map(|()| fetched)
+}
+
+pub fn list_offset(
+    node: &mut Node,
+    partition: TopicPartition,
+    timestamp: i64,
+    isolation: Isolation,
+) -> Reply<i64> {
+    let query = ListOffsetsPartition::default()
+        .with_partition_index(partition.index)
+        .with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default()
+        .with_name(topic_name(partition.topic))
+        .with_partitions(vec![query]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_isolation_level(isolation as i8)
+        .with_topics(vec![topic]);
+    let listed = node.call(7, &request)?.topics.remove(0).partitions.remove(0);
+    check(listed.error_code).map(|()| listed.offset)
+}
+
+/// Returns the new log start offset.
+pub fn delete_records(node: &mut Node, partition: TopicPartition, before: i64) -> Reply<i64> {
+    let bound =
+        DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(before);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(topic_name(partition.topic))
+        .with_partitions(vec![bound]);
+    let request =
+        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    let deleted = node.call(2, &request)?.topics.remove(0).partitions.remove(0);
+    check(deleted.error_code).map(|()| deleted.low_watermark)
+}

@@ -1,0 +1,68 @@
+//! One function for each request: it builds the request and reduces the response to a [`Reply`].
+//! Nothing here retries or touches the ledger.
+
+pub mod admin;
+pub mod coordinators;
+pub mod data;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::TopicName;
+
+use crate::support::group_requests::text;
+
+pub type Reply<T> = Result<T, Failure>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// The broker crashed or closed the connection.
+    NoResponse,
+    Error(ResponseError),
+    /// A consumer cannot decode the batch at this offset.
+    CorruptBatch(i64),
+}
+
+impl Failure {
+    /// It passes by itself, even under a fault.
+    pub fn is_transient(self) -> bool {
+        use ResponseError::{ConcurrentTransactions, CoordinatorLoadInProgress};
+        matches!(self, Self::Error(ConcurrentTransactions | CoordinatorLoadInProgress))
+    }
+
+    pub fn is_retriable(self) -> bool {
+        self.is_transient() || matches!(self, Self::Error(error) if error.is_retriable())
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicPartition {
+    pub topic: &'static str,
+    pub index: i32,
+}
+
+impl std::fmt::Debug for TopicPartition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Producer {
+    pub id: i64,
+    pub epoch: i16,
+}
+
+/// A transactional id, and the protocol that its client uses.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionalId {
+    pub name: &'static str,
+    /// KIP-890: partitions are added implicitly and each transaction has its own epoch.
+    pub uses_version_2: bool,
+}
+
+fn check(error_code: i16) -> Reply<()> {
+    ResponseError::try_from_code(error_code).map_or(Ok(()), |error| Err(Failure::Error(error)))
+}
+
+fn topic_name(topic: &str) -> TopicName {
+    text(topic).into()
+}

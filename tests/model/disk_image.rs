@@ -1,0 +1,82 @@
+//! Runs `highwater` commands, which use the real file system, on a copy of the simulated disk.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+use highwater::cli::Arguments;
+use highwater::env::{EntryKind, FileSystem, OpenMode};
+use tempfile::TempDir;
+
+use crate::node::LOG_DIRS;
+use crate::support::simulated_disk::SimulatedDisk;
+use crate::trace;
+
+/// A temporary directory that stands for the root of a simulated disk.
+pub struct DiskImage(TempDir);
+
+impl DiskImage {
+    pub fn empty() -> Self {
+        // Commands sync every file, which costs nothing in memory.
+        Self(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap())
+    }
+
+    /// What a process would read from `disk` at this moment.
+    pub fn export(disk: &SimulatedDisk) -> Self {
+        let image = Self::empty();
+        image.export_directory(&disk.restarted(), Path::new("/data"));
+        image
+    }
+
+    /// A disk with the log directories of this image, all synced.
+    pub fn import(&self) -> SimulatedDisk {
+        let disk = SimulatedDisk::new();
+        LOG_DIRS.iter().for_each(|path| self.import_directory(&disk, Path::new(path)));
+        disk.write_back_all();
+        disk
+    }
+
+    /// Where a path of the simulated disk is in the image.
+    pub fn path(&self, simulated: impl AsRef<Path>) -> PathBuf {
+        self.0.path().join(simulated.as_ref().strip_prefix("/").unwrap())
+    }
+
+    /// Runs a command, followed by each log directory behind `flag`. Returns its output or error.
+    pub fn run(&self, words: &[&str], flag: Option<&str>) -> Result<String, String> {
+        let directories = LOG_DIRS.map(|path| self.path(path).display().to_string());
+        let directories = directories.iter().flat_map(|path| flag.into_iter().chain([&**path]));
+        let line = ["highwater"].iter().chain(words).copied().chain(directories);
+        let command = Arguments::try_parse_from(line).unwrap().command.unwrap();
+        let mut output = Vec::new();
+        let outcome = highwater::cli::run(command, &mut output);
+        let output = String::from_utf8(output).unwrap();
+        trace::detail(format_args!("highwater {words:?}: {outcome:?}\n{}", output.trim_end()));
+        outcome.map(|()| output).map_err(|error| error.to_string())
+    }
+
+    fn export_directory(&self, disk: &SimulatedDisk, directory: &Path) {
+        fs::create_dir_all(self.path(directory)).unwrap();
+        for entry in disk.list(directory).unwrap() {
+            let path = directory.join(entry.name);
+            match entry.kind {
+                EntryKind::Directory => self.export_directory(disk, &path),
+                EntryKind::File => {
+                    fs::write(self.path(&path), disk.read(&path).unwrap().unwrap()).unwrap();
+                }
+            }
+        }
+    }
+
+    fn import_directory(&self, disk: &SimulatedDisk, directory: &Path) {
+        disk.create_dir_all(directory).unwrap();
+        for entry in fs::read_dir(self.path(directory)).unwrap().map(Result::unwrap) {
+            let path = directory.join(entry.file_name());
+            if entry.file_type().unwrap().is_dir() {
+                self.import_directory(disk, &path);
+            } else {
+                let file = disk.open(&path, OpenMode::CreateNew).unwrap();
+                file.write_all_at(&fs::read(entry.path()).unwrap(), 0).unwrap();
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Turns a seed into operations. It does not look at the broker: operations name topics and
+//! partitions by small numbers that they resolve when they run.
+//!
+//! Each seed switches some kinds of operation off and makes others frequent (swarm testing), which
+//! reaches states that a uniform mix would keep disturbing.
+
+use highwater::env::{Random, SeededRandom};
+
+use crate::ledger::{CleanupPolicy, Outcome, TopicConfig};
+use crate::node::{Fault, Shutdown};
+use crate::operations::{Acks, Damage, Operation, Payload, Target};
+use crate::support::simulated_disk::{Touch, below};
+
+/// Few, so that names are reused.
+pub const TOPICS: [&str; 3] = ["a", "b", "c"];
+
+type Draw = fn(&Dice) -> Operation;
+
+/// Relative frequency, and how to draw the operation.
+const CHOICES: &[(usize, Draw)] = &[
+    (3, |d| Operation::CreateTopic(d.topic(), 1 + d.below(2), d.config())),
+    (1, |d| Operation::DeleteTopic(d.topic())),
+    (3, |d| Operation::RecreateTopic(d.topic(), 1 + d.below(2), d.config())),
+    (1, |d| Operation::AddPartition(d.topic())),
+    (2, |d| Operation::AlterConfig(d.topic(), d.config())),
+    (2, |d| Operation::ShrinkCoordinatorSegments(d.below(2))),
+    (16, |d| Operation::Produce(d.target(), d.payload(), d.pick(&[Acks::All, Acks::Leader]))),
+    (12, |d| Operation::ProduceIdempotent(d.below(2), d.target(), d.payload())),
+    (4, |d| Operation::RetryLastBatch(d.below(2), d.target())),
+    (14, |d| Operation::ProduceTransactional(d.below(2), d.target(), d.payload())),
+    (3, |d| Operation::CommitOffsetTransactional(d.below(2), d.below(2), d.target())),
+    (7, |d| Operation::EndTransaction(d.below(2), d.pick(&[Outcome::Commit, Outcome::Abort]))),
+    (1, |d| Operation::RestartProducer(d.below(2))),
+    (4, |d| Operation::CommitOffset(d.below(2), d.target())),
+    (4, |d| Operation::DeleteRecords(d.target(), d.pick(&[30, 70, 100]))),
+    (2, |d| Operation::Move(d.target(), d.below(2))),
+    (1, |_| Operation::AwaitMoves),
+    (8, |d| Operation::AdvanceClock(d.pick(&[1_000, 16_000, 16_000, 61_000, 301_000, 1_000_000]))),
+    (3, |_| Operation::Audit),
+    (1, |_| Operation::EvictPageCache),
+    (5, |d| Operation::Restart(d.shutdown(), (d.below(4) == 0).then(|| d.fault(40)))),
+    (6, |d| Operation::Inject(d.fault(12))),
+    (2, |d| Operation::Damage(d.shutdown(), d.pick(Damage::ALL))),
+    (1, |d| if d.below(2) == 0 { Operation::Backup } else { Operation::Restore }),
+];
+
+pub fn generate(seed: u64, count: usize) -> Vec<Operation> {
+    let mut dice = Dice { random: SeededRandom::new(seed), topics: TOPICS.len() };
+    dice.topics = 1 + dice.below(TOPICS.len());
+    let weighted = CHOICES.iter().flat_map(|(weight, draw)| {
+        std::iter::repeat_n(*draw, weight * dice.pick(&[0, 1, 1, 1, 1, 3]))
+    });
+    let draws: Vec<Draw> = weighted.collect();
+    let create = |name: &&'static str| Operation::CreateTopic(name, 1, dice.config());
+    let mut operations: Vec<Operation> = TOPICS[..dice.topics].iter().map(create).collect();
+    let mut heal_at = None;
+    while operations.len() < count {
+        let operation = dice.pick(&draws)(&dice);
+        if matches!(operation, Operation::Inject(_) | Operation::Restart(_, Some(_))) {
+            heal_at = heal_at.or(Some(operations.len() + 2 + dice.below(8)));
+        }
+        operations.push(operation);
+        if heal_at.take_if(|at| *at <= operations.len()).is_some() {
+            operations.push(Operation::Heal(dice.shutdown()));
+        }
+    }
+    operations
+}
+
+struct Dice {
+    random: SeededRandom,
+    /// How many of [`TOPICS`] this seed uses.
+    topics: usize,
+}
+
+impl Dice {
+    fn below(&self, bound: usize) -> usize {
+        below(&self.random, bound)
+    }
+
+    fn pick<T: Copy>(&self, choices: &[T]) -> T {
+        choices[self.below(choices.len())]
+    }
+
+    fn topic(&self) -> &'static str {
+        self.pick(&TOPICS[..self.topics])
+    }
+
+    fn target(&self) -> Target {
+        Target(self.topic(), self.pick(&[0, 0, 0, 1, 2]))
+    }
+
+    fn payload(&self) -> Payload {
+        Payload { records: 1 + self.below(4), seed: self.random.next_u64() as u16 }
+    }
+
+    fn config(&self) -> TopicConfig {
+        use CleanupPolicy::{Both, Compact, Delete};
+        TopicConfig {
+            policy: self.pick(&[Delete, Delete, Delete, Compact, Compact, Both]),
+            retention_ms: self.pick(&[-1, -1, -1, 200_000, 2_000_000]),
+            retention_bytes: self.pick(&[-1, -1, -1, 1_000]),
+            segment_bytes: self.pick(&[600, 600, 1_500, 1 << 20]),
+        }
+    }
+
+    fn shutdown(&self) -> Shutdown {
+        use Shutdown::{Clean, CleanThenPowerCut, Kill, PowerCut};
+        self.pick(&[Clean, Clean, CleanThenPowerCut, Kill, Kill, Kill, PowerCut, PowerCut])
+    }
+
+    /// One that strikes within about `horizon` disk operations.
+    fn fault(&self, horizon: usize) -> Fault {
+        let (after, lasting) = (self.below(horizon), self.below(3) == 0);
+        let io_error = |what, after, errno| Fault::IoError { what, after, lasting, errno };
+        match self.below(10) {
+            0 | 1 => Fault::Crash { after: self.below(3 * horizon), shutdown: Shutdown::Kill },
+            2 | 3 => Fault::Crash { after: self.below(3 * horizon), shutdown: Shutdown::PowerCut },
+            4 | 5 => io_error(Touch::Sync, after / 4, self.pick(&[libc::EIO, libc::ENOSPC])),
+            6 => io_error(Touch::Change, after, self.pick(&[libc::EIO, libc::ENOSPC])),
+            7 => io_error(Touch::Read, after, libc::EIO),
+            8 => Fault::DiskFull { free_bytes: self.pick(&[0, 1, 40]) * after },
+            _ => Fault::NoDescriptors { after, lasting: self.below(3) != 0 },
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! What clients sent, and what the broker acknowledged or served. It also holds the clients' own
+//! state, so that a copy of the ledger belongs to a copy of the disk.
+
+mod partition;
+mod topic;
+mod transactions;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use uuid::Uuid;
+
+pub use self::partition::{Commit, IdempotentBatch, Partition, Sent};
+pub use self::topic::{CleanupPolicy, Topic, TopicChange, TopicConfig};
+pub use self::transactions::{Outcome, TransactionNumber, TransactionalClient, Transactions};
+use crate::client::{Producer, TopicPartition};
+
+pub const GROUPS: [&str; 2] = ["g0", "g1"];
+
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    pub topics: BTreeMap<&'static str, Topic>,
+    /// Changes with an unknown outcome. A change that failed may still be in the metadata log, so
+    /// the topic is left alone until a restart has settled it.
+    pub in_doubt: BTreeMap<&'static str, TopicChange>,
+    /// The broker has restarted since the changes in `in_doubt` were sent.
+    pub restarted_since_doubt: bool,
+    pub transactions: Transactions,
+    pub idempotent_producers: [Option<Producer>; 2],
+    pub transactional_clients: [TransactionalClient; 2],
+    topic_ids: BTreeSet<Uuid>,
+    producers: BTreeSet<Producer>,
+}
+
+impl Ledger {
+    /// A topic that exists and is not in doubt.
+    pub fn settled_topic(&self, name: &str) -> Option<&Topic> {
+        self.topics.get(name).filter(|_| !self.in_doubt.contains_key(name))
+    }
+
+    pub fn settled_partitions(&self) -> Vec<TopicPartition> {
+        let settled = self.topics.iter().filter(|(name, _)| !self.in_doubt.contains_key(*name));
+        let partitions = settled.flat_map(|(name, topic)| {
+            (0..topic.partitions.len() as i32).map(|index| TopicPartition { topic: name, index })
+        });
+        partitions.collect()
+    }
+
+    pub fn partition(&mut self, at: TopicPartition) -> &mut Partition {
+        &mut self.topics.get_mut(at.topic).unwrap().partitions[at.index as usize]
+    }
+
+    pub fn all_partitions(&mut self) -> impl Iterator<Item = &mut Partition> {
+        self.topics.values_mut().flat_map(|topic| &mut topic.partitions)
+    }
+
+    /// The change has taken effect. `id` is needed for a creation.
+    pub fn change_topic(&mut self, name: &'static str, change: TopicChange, id: Option<Uuid>) {
+        // Markers are addressed by name, as in Kafka, so they may reach a successor.
+        let in_transaction = |it: &TransactionalClient| it.topics.contains(name);
+        let new = Partition::new(self.transactional_clients.iter().any(in_transaction));
+        match change {
+            TopicChange::Create(count, config) => {
+                let id = id.unwrap();
+                assert!(self.topic_ids.insert(id), "topic {name} has the id of a deleted topic");
+                self.topics.insert(name, Topic::new(id, config, vec![new; count]));
+            }
+            TopicChange::Delete => drop(self.topics.remove(name)),
+            TopicChange::Grow(count) => {
+                self.topics.get_mut(name).unwrap().partitions.resize(count, new);
+            }
+            TopicChange::Configure(config) => self.topics.get_mut(name).unwrap().config = config,
+        }
+    }
+
+    /// Marks what retention and compaction may remove from now on.
+    pub fn apply_retention(&mut self, now_ms: i64) {
+        for (name, topic) in &mut self.topics {
+            topic.apply_retention(topic.config, now_ms);
+            if let Some(TopicChange::Configure(config)) = self.in_doubt.get(name) {
+                topic.apply_retention(*config, now_ms);
+            }
+        }
+    }
+
+    pub fn register_producer(&mut self, producer: Producer) {
+        assert!(self.producers.insert(producer), "{producer:?} was handed out twice");
+    }
+
+    /// All producers exit. Their open transactions can only be aborted from now on.
+    pub fn end_producers(&mut self) {
+        self.idempotent_producers = [None; 2];
+        for client in &mut self.transactional_clients {
+            client.exit(&mut self.transactions);
+        }
+    }
+}

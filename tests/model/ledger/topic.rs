@@ -1,0 +1,73 @@
+//! One incarnation of a topic, and what its config allows the broker to remove.
+
+use uuid::Uuid;
+
+use super::Partition;
+use crate::client::admin::Configs;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CleanupPolicy {
+    Delete,
+    Compact,
+    Both,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct TopicConfig {
+    pub policy: CleanupPolicy,
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
+    pub segment_bytes: i64,
+}
+
+impl TopicConfig {
+    pub fn entries(&self) -> Configs {
+        let policy = match self.policy {
+            CleanupPolicy::Delete => "delete",
+            CleanupPolicy::Compact => "compact",
+            CleanupPolicy::Both => "compact,delete",
+        };
+        let entries = [
+            ("cleanup.policy", policy.to_owned()),
+            ("retention.ms", self.retention_ms.to_string()),
+            ("retention.bytes", self.retention_bytes.to_string()),
+            ("internal.segment.bytes", self.segment_bytes.to_string()),
+        ];
+        entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+    }
+}
+
+/// Numbers are partition counts.
+#[derive(Clone, Copy, Debug)]
+pub enum TopicChange {
+    Create(usize, TopicConfig),
+    Delete,
+    Grow(usize),
+    Configure(TopicConfig),
+}
+
+#[derive(Clone, Debug)]
+pub struct Topic {
+    pub id: Uuid,
+    pub config: TopicConfig,
+    pub partitions: Vec<Partition>,
+}
+
+impl Topic {
+    pub fn new(id: Uuid, config: TopicConfig, partitions: Vec<Partition>) -> Self {
+        Self { id, config, partitions }
+    }
+
+    pub fn apply_retention(&mut self, config: TopicConfig, now_ms: i64) {
+        for partition in &mut self.partitions {
+            let appended_bytes = partition.appended_bytes_max;
+            for sent in partition.sent.values_mut() {
+                let exceeds = |value, limit| limit >= 0 && value >= limit;
+                let is_expired = exceeds(now_ms - sent.record.timestamp, config.retention_ms)
+                    || exceeds(appended_bytes - sent.position_bytes, config.retention_bytes);
+                sent.may_expire |= is_expired && config.policy != CleanupPolicy::Compact;
+                sent.may_be_compacted |= config.policy != CleanupPolicy::Delete;
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The state of every transaction, and of the clients that run them.
+
+use std::collections::BTreeSet;
+
+use crate::client::Producer;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Commit,
+    Abort,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransactionNumber(usize);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// No commit was sent, so it may only be aborted.
+    Open,
+    /// A commit was sent and not acknowledged.
+    InDoubt,
+    Ended(Outcome),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Transactions(Vec<State>);
+
+impl Transactions {
+    pub fn begin(&mut self) -> TransactionNumber {
+        self.0.push(State::Open);
+        TransactionNumber(self.0.len() - 1)
+    }
+
+    pub fn send_commit(&mut self, number: TransactionNumber) {
+        if self.0[number.0] == State::Open {
+            self.0[number.0] = State::InDoubt;
+        }
+    }
+
+    /// The broker has acknowledged this outcome, or has served data that implies it. All evidence
+    /// must agree: that is atomicity.
+    #[track_caller]
+    pub fn observe(&mut self, number: TransactionNumber, outcome: Outcome, evidence: &str) {
+        let state = std::mem::replace(&mut self.0[number.0], State::Ended(outcome));
+        let agrees = match state {
+            State::Open => outcome == Outcome::Abort,
+            State::InDoubt => true,
+            State::Ended(known) => known == outcome,
+        };
+        assert!(agrees, "{evidence} shows {outcome:?} for {number:?}, which is {state:?}");
+    }
+
+    /// Whether data of this transaction, or of none, is known to be committed.
+    pub fn is_committed(&self, number: Option<TransactionNumber>) -> bool {
+        number.is_none_or(|number| self.0[number.0] == State::Ended(Outcome::Commit))
+    }
+
+    pub fn may_be_committed(&self, number: Option<TransactionNumber>) -> bool {
+        self.is_committed(number) || number.is_some_and(|number| self.0[number.0] == State::InDoubt)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct TransactionalClient {
+    /// `None` until InitProducerId has succeeded.
+    pub producer: Option<Producer>,
+    /// The current transaction, and when it began.
+    pub current: Option<(TransactionNumber, i64)>,
+    /// The outcome that EndTxn was sent with and that the client must retry.
+    pub ending: Option<Outcome>,
+    /// Topics that may still receive a marker for this transactional id.
+    pub topics: BTreeSet<&'static str>,
+}
+
+impl TransactionalClient {
+    /// The application exits, as it must after a failed send.
+    pub fn exit(&mut self, transactions: &mut Transactions) {
+        (self.producer, self.ending) = (None, None);
+        if let Some((number, _)) = self.current.take()
+            && transactions.0[number.0] == State::Open
+        {
+            transactions.0[number.0] = State::Ended(Outcome::Abort);
+        }
+    }
+}

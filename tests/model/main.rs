@@ -1,0 +1,67 @@
+//! A seeded, model-based test of the whole broker, over the Kafka protocol, on the simulated disk
+//! and a manual clock.
+//!
+//! `generator` turns a seed into a sequence of `operations`: client requests, operator actions and
+//! faults. Each operation records in the `ledger` what was sent and what was acknowledged. The
+//! `oracles` read the broker's state back and compare it with the ledger; an operation whose
+//! outcome is unknown may have taken effect or not. A violation is a panic, which `runner` reports
+//! with the seed, the operations and the broker's log.
+//!
+//! | variable | effect |
+//! |---|---|
+//! | none | runs the fixed seeds |
+//! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
+//! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
+//!
+//! A seed fixes the operations, the faults and the broker's random numbers, but not the
+//! interleaving of its threads, so a failure may need several runs to recur.
+//!
+//! To cover a new feature, add a variant to `operations::Operation`, a row to
+//! `generator::CHOICES`, the acknowledged state to the ledger, and its check to `oracles::audit`.
+#![allow(
+    missing_docs,
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    reason = "a test may panic, and plays the machine and the operator"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod client;
+mod disk_image;
+mod generator;
+mod ledger;
+mod node;
+mod operations;
+mod oracles;
+mod records;
+mod runner;
+mod trace;
+mod world;
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use highwater::env::{Random, SystemRandom};
+
+const FIXED_SEEDS: Range<u64> = 0..40;
+
+#[test]
+fn the_broker_keeps_everything_it_acknowledged() {
+    let chosen: Option<Vec<u64>> = std::env::var("MODEL_SEED")
+        .ok()
+        .map(|list| list.split(',').map(|seed| seed.parse().expect("MODEL_SEED")).collect());
+    let deadline = std::env::var("MODEL_SECONDS")
+        .ok()
+        .map(|seconds| Duration::from_secs(seconds.parse().expect("MODEL_SECONDS")))
+        .map(|duration| Instant::now() + duration);
+    let seeds: Box<dyn Iterator<Item = u64>> = match (chosen, deadline) {
+        (None, None) => Box::new(FIXED_SEEDS),
+        (Some(chosen), None) => Box::new(chosen.into_iter()),
+        (Some(chosen), Some(_)) => Box::new(chosen.into_iter().cycle()),
+        (None, Some(_)) => Box::new(u64::from(SystemRandom.next_u64() as u32)..),
+    };
+    runner::run_all(seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end)));
+}

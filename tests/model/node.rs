@@ -1,0 +1,295 @@
+//! The machine: a simulated disk, a manual clock, the broker process on them, and injected faults.
+//!
+//! A crash takes a snapshot of the disk. The old broker keeps running on the abandoned disk until
+//! the test notices, and its responses after the snapshot count as lost.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater::app::{Running, StartArgs};
+use highwater::config::{BrokerSettings, Sources, load};
+use highwater::env::{Clock, Env, ManualClock, Random, SeededRandom};
+use highwater::types::Timestamp;
+use kafka_protocol::protocol::Request;
+use tokio::runtime::Runtime;
+
+use crate::client::{Failure, Reply};
+use crate::support::raw::Connection;
+use crate::support::simulated_disk::{self, SimulatedDisk, Touch, below};
+use crate::trace;
+
+pub const LOG_DIRS: [&str; 2] = ["/data/first", "/data/second"];
+
+/// A broker without faults that takes this long to respond or to stop is hanging.
+const HANG: Duration = Duration::from_secs(30);
+/// Under a fault a request may wait for the fault to end. After this time the broker is killed.
+const WAIT_UNDER_FAULT: Duration = Duration::from_millis(300);
+
+/// How a broker process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    Clean,
+    CleanThenPowerCut,
+    /// The page cache survives.
+    Kill,
+    PowerCut,
+}
+
+impl Shutdown {
+    pub fn is_clean(self) -> bool {
+        matches!(self, Self::Clean | Self::CleanThenPowerCut)
+    }
+
+    pub fn loses_page_cache(self) -> bool {
+        matches!(self, Self::CleanThenPowerCut | Self::PowerCut)
+    }
+}
+
+/// `after` counts disk operations of the kind that fails.
+#[derive(Clone, Copy, Debug)]
+pub enum Fault {
+    /// In the middle of whatever the broker is doing then.
+    Crash { after: usize, shutdown: Shutdown },
+    /// The broker may take directories offline or stop, and needs a restart.
+    IoError { what: Touch, after: usize, lasting: bool, errno: i32 },
+    /// The broker must continue without a restart once there is space.
+    DiskFull { free_bytes: usize },
+    /// The broker must continue without a restart once there are descriptors.
+    NoDescriptors { after: usize, lasting: bool },
+}
+
+/// The faults injected into the current process.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Injected {
+    pub io_error: bool,
+    pub exhaustion: bool,
+    crash: Option<Shutdown>,
+    /// A request got no response and may still take effect, out of order, unless the broker dies.
+    request_in_flight: bool,
+}
+
+pub struct Node {
+    pub disk: SimulatedDisk,
+    pub injected: Injected,
+    clock: Arc<ManualClock>,
+    random: SeededRandom,
+    settings: BrokerSettings,
+    process: Option<Process>,
+}
+
+impl Node {
+    pub fn new(seed: u64) -> Self {
+        let random = SeededRandom::new(seed);
+        Self {
+            disk: SimulatedDisk::new(),
+            injected: Injected::default(),
+            clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
+            settings: settings(&random),
+            random,
+            process: None,
+        }
+    }
+
+    /// Starts a broker; the error is why it refused.
+    pub fn start(&mut self) -> Result<(), String> {
+        let env = Env {
+            clock: Arc::<ManualClock>::clone(&self.clock),
+            random: Arc::new(SeededRandom::new(self.random.next_u64())),
+            files: Arc::new(self.disk.clone()),
+        };
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_all().build().unwrap();
+        let args = StartArgs { env, settings: self.settings.clone() };
+        let running = runtime.block_on(highwater::app::start(args)).map_err(|e| e.to_string())?;
+        self.process = Some(Process { broker: Some((runtime, running)), connection: None });
+        Ok(())
+    }
+
+    /// Ends the process, if there is one, and all injected faults. Returns how it really ended: a
+    /// crash may come first.
+    pub fn shut_down(&mut self, mut shutdown: Shutdown) -> Shutdown {
+        let mut process = self.process.take();
+        if shutdown.is_clean() && !self.has_crashed() {
+            let stopped = process.as_mut().map_or(Ok(()), Process::stop);
+            if let Err(error) = stopped {
+                assert!(self.is_impaired(), "a clean stop failed without a fault: {error}");
+                shutdown =
+                    if shutdown.loses_page_cache() { Shutdown::PowerCut } else { Shutdown::Kill };
+            }
+        }
+        let disk = match self.disk.when_killed() {
+            Some(disk) => {
+                trace::cover("crashes in the middle of an operation");
+                shutdown = self.injected.crash.expect("a crash was injected");
+                disk
+            }
+            None => self.disk.restarted(),
+        };
+        trace::detail(format_args!("the process has ended: {shutdown:?}"));
+        self.disk =
+            if shutdown.loses_page_cache() { disk.crashed(self.random.next_u64()) } else { disk };
+        self.injected = Injected::default();
+        drop(process);
+        shutdown
+    }
+
+    pub fn inject(&mut self, fault: Fault) {
+        let break_at = |what, after, lasting, errno| {
+            self.disk.break_at(Some(simulated_disk::Fault { what, after, lasting, errno }));
+        };
+        match fault {
+            Fault::Crash { after, shutdown } => {
+                self.injected.crash = Some(shutdown);
+                self.disk.cut_power_at(after);
+            }
+            Fault::IoError { what, after, lasting, errno } => {
+                self.injected.io_error = true;
+                break_at(what, after, lasting, errno);
+            }
+            Fault::DiskFull { free_bytes } => {
+                self.injected.exhaustion = true;
+                self.disk.limit(self.disk.used_bytes() + free_bytes);
+            }
+            Fault::NoDescriptors { after, lasting } => {
+                self.injected.exhaustion = true;
+                break_at(Touch::Open, after, lasting, libc::EMFILE);
+            }
+        }
+    }
+
+    /// Disk space and descriptors are available again.
+    pub fn end_exhaustion(&mut self) {
+        self.disk.limit(usize::MAX);
+        self.disk.break_at(None);
+        self.injected.exhaustion = false;
+    }
+
+    pub fn has_crashed(&self) -> bool {
+        !self.disk.has_power() || self.injected.request_in_flight
+    }
+
+    /// Whether requests may fail because of an injected fault.
+    pub fn is_impaired(&self) -> bool {
+        self.injected.io_error || self.injected.exhaustion || self.has_crashed()
+    }
+
+    /// Whether the broker has decided to exit.
+    pub fn has_given_up(&self) -> bool {
+        let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = running.failed() => true,
+                () = std::future::ready(()) => false,
+            }
+        })
+    }
+
+    pub fn now_ms(&self) -> i64 {
+        self.clock.wall().get()
+    }
+
+    /// Also runs the retention, checkpoints and file removals that fall due.
+    pub fn advance_clock(&self, step_ms: i64) {
+        self.clock.advance_ms(step_ms);
+        let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
+        let _context = runtime.enter();
+        running.broker().run_due_jobs();
+    }
+
+    pub fn await_moves(&self) {
+        let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
+        let moves = Arc::clone(&running.broker().moves);
+        let wait = move || moves.all().iter().for_each(|job| moves.wait_for(job.name()));
+        assert!(finishes(runtime, wait), "a move hangs");
+    }
+
+    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
+        if self.has_crashed() {
+            return Err(Failure::NoResponse);
+        }
+        let wait = if self.is_impaired() { WAIT_UNDER_FAULT } else { HANG };
+        let process = self.process.as_mut().unwrap();
+        match process.connection(wait).call(version, request) {
+            Ok(response) if self.disk.has_power() => Ok(response),
+            Ok(_) => Err(Failure::NoResponse),
+            Err(error) => {
+                trace::detail(format_args!("no response to API {}: {error}", R::KEY));
+                process.connection = None;
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) {
+                    assert!(self.is_impaired(), "API {} hangs without a fault", R::KEY);
+                    trace::cover("requests that waited under a fault");
+                    self.injected.request_in_flight = true;
+                }
+                Err(Failure::NoResponse)
+            }
+        }
+    }
+}
+
+struct Process {
+    /// `None` once stopped.
+    broker: Option<(Runtime, Running)>,
+    /// With its read timeout.
+    connection: Option<(Connection, Duration)>,
+}
+
+impl Process {
+    fn connection(&mut self, wait: Duration) -> &mut Connection {
+        self.connection.take_if(|(_, current)| *current != wait);
+        let address = self.broker.as_ref().unwrap().1.addresses()[0];
+        let open = || (Connection::open(&address.to_string(), wait).unwrap(), wait);
+        &mut self.connection.get_or_insert_with(open).0
+    }
+
+    fn stop(&mut self) -> Result<(), String> {
+        self.connection = None;
+        let Some((runtime, running)) = self.broker.take() else { return Ok(()) };
+        let stopped = runtime.block_on(async { tokio::time::timeout(HANG, running.stop()).await });
+        runtime.shutdown_background();
+        stopped.expect("the stop hangs").map_err(|error| error.to_string())
+    }
+}
+
+impl Drop for Process {
+    /// Ends the threads of a broker whose disk was abandoned.
+    fn drop(&mut self) {
+        let Some((runtime, running)) = self.broker.take() else { return };
+        let broker = Arc::clone(running.broker());
+        drop(running);
+        finishes(&runtime, move || drop(broker.close()));
+        runtime.shutdown_background();
+    }
+}
+
+/// Runs blocking work; false if it hangs.
+fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
+    let work = runtime.spawn_blocking(work);
+    runtime.block_on(async { tokio::time::timeout(HANG, work).await.is_ok() })
+}
+
+fn settings(random: &SeededRandom) -> BrokerSettings {
+    let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
+    let log_dirs = LOG_DIRS.join(",");
+    let flags = [
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("log.dirs", &log_dirs),
+        ("auto.create.topics.enable", "false"),
+        // The ledger does not model the expiry of producers and offsets.
+        ("producer.id.expiration.ms", "2147483647"),
+        ("offsets.retention.minutes", "1000000"),
+        ("offsets.topic.num.partitions", "2"),
+        ("transaction.state.log.num.partitions", "2"),
+        ("log.cleaner.min.cleanable.ratio", "0.01"),
+        ("log.cleaner.delete.retention.ms", "10000"),
+        ("metadata.log.max.record.bytes.between.snapshots", pick(&["1500", "20971520"])),
+        ("log.index.interval.bytes", pick(&["1", "300", "4096"])),
+        ("log.retention.check.interval.ms", pick(&["10000", "300000"])),
+        ("log.flush.offset.checkpoint.interval.ms", pick(&["1000", "60000", "60000"])),
+        ("log.segment.delete.delay.ms", pick(&["0", "60000"])),
+    ];
+    trace::line(format!("settings: {flags:?}"));
+    let flags = flags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
+}

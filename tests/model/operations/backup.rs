@@ -1,0 +1,38 @@
+//! `highwater backup` beside the running broker, and `highwater restore` in its place.
+
+use super::faults;
+use crate::disk_image::DiskImage;
+use crate::ledger::Partition;
+use crate::node::Shutdown;
+use crate::trace;
+use crate::world::World;
+
+pub fn back_up(world: &mut World) {
+    let source = DiskImage::export(&world.node.disk);
+    if world.may_fail() {
+        return;
+    }
+    let archive = source.path("/backup.tar.zst").display().to_string();
+    source.run(&["backup", &archive, "--level", "1"], Some("--data-dir")).expect("a backup");
+    let target = DiskImage::empty();
+    target.run(&["restore", &archive], Some("--data-dir")).expect("a restore");
+    let mut ledger = world.ledger.clone();
+    ledger.end_producers();
+    // Documented: records deleted since the last checkpoint of log start offsets come back.
+    ledger.all_partitions().for_each(|partition: &mut Partition| partition.start_min = 0);
+    world.backup = Some((target.import(), ledger));
+}
+
+/// Goes back to the last backup, or takes one now.
+pub fn restore(world: &mut World) {
+    if world.backup.is_none() {
+        back_up(world);
+    }
+    let Some((disk, ledger)) = world.backup.take() else { return };
+    trace::cover("restores");
+    faults::shut_down(world, Shutdown::Kill);
+    (world.node.disk, world.ledger) = (disk, ledger);
+    world.ledger.restarted_since_doubt = true;
+    world.ledger.apply_retention(world.node.now_ms());
+    faults::start(world);
+}

@@ -1,0 +1,209 @@
+//! Flipped bits and lost files on the disk of a stopped broker.
+//!
+//! Derived files must be rebuilt, and the run continues on the damaged disk. Damage to primary data
+//! is an excursion: the broker may refuse to start or return errors, but whatever it serves must be
+//! right and complete except for the records that were hit. The run then returns to the intact disk.
+//!
+//! Left out, because Kafka's formats cannot reveal it: a flipped bit in a text checkpoint or in the
+//! base offset of a batch, and damage to the last batch of an internal log, which looks like a torn
+//! write.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use highwater::env::FileSystem;
+
+use super::{faults, write_everywhere};
+use crate::client::TopicPartition;
+use crate::node::Shutdown;
+use crate::support::simulated_disk::SimulatedDisk;
+use crate::world::World;
+use crate::{oracles, records, trace};
+
+const METADATA_LOG: &str = "__cluster_metadata-0";
+const COORDINATOR_LOGS: [&str; 2] = ["__consumer_offsets-", "__transaction_state-"];
+const BINARY_DERIVED_FILES: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
+const TEXT_DERIVED_FILES: [&str; 3] = ["-checkpoint", "partition.metadata", "cleanshutdown"];
+const BASE_OFFSET_LEN: usize = 8;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Damage {
+    FlipInDerivedFile,
+    LoseDerivedFile,
+    FlipInPartitionLog,
+    LoseSegment,
+    LosePartitionDirectory,
+    FlipInMetadataLog,
+    FlipInCoordinatorLog,
+}
+
+impl Damage {
+    pub const ALL: &[Self] = &[
+        Self::FlipInDerivedFile,
+        Self::LoseDerivedFile,
+        Self::FlipInPartitionLog,
+        Self::LoseSegment,
+        Self::LosePartitionDirectory,
+        Self::FlipInMetadataLog,
+        Self::FlipInCoordinatorLog,
+    ];
+}
+
+/// A valid batch on the disk.
+#[derive(Clone, Debug)]
+struct StoredBatch {
+    file: PathBuf,
+    bytes: Range<usize>,
+    offsets: Range<i64>,
+}
+
+pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
+    faults::shut_down(world, shutdown);
+    // Damage strikes what is on the device.
+    world.node.disk.write_back_all();
+    world.node.disk.evict();
+    world.ledger.end_producers();
+    let intact = (world.node.disk.restarted(), world.ledger.clone());
+    let primary = match damage {
+        Damage::FlipInDerivedFile => flip_in_derived_file(world).and(None),
+        Damage::LoseDerivedFile => lose_derived_file(world).and(None),
+        Damage::FlipInPartitionLog => flip_in_partition_log(world),
+        Damage::LoseSegment => lose_segment(world),
+        Damage::LosePartitionDirectory => lose_partition_directory(world),
+        Damage::FlipInMetadataLog => flip_in_internal_log(world, &[METADATA_LOG]),
+        Damage::FlipInCoordinatorLog => flip_in_internal_log(world, &COORDINATOR_LOGS),
+    };
+    if primary.is_some() {
+        trace::cover("damage to primary data");
+        run_damaged(world);
+        trace::detail("back on the intact disk");
+        (world.node.disk, world.ledger) = intact;
+        world.ledger.apply_retention(world.node.now_ms());
+    }
+    faults::start(world);
+}
+
+/// Twice, because the first start must not destroy the evidence of the damage.
+fn run_damaged(world: &mut World) {
+    world.damaged = true;
+    world.warnings_before_damage = trace::warnings();
+    for _ in 0..2 {
+        match world.node.start() {
+            Ok(()) => {
+                oracles::audit(world);
+                write_everywhere(world);
+            }
+            Err(error) => trace::detail(format_args!("the start is refused: {error}")),
+        }
+        // The stop of a damaged broker may fail.
+        world.node.injected.io_error = true;
+        let shutdown = world.pick(&[Shutdown::Clean, Shutdown::Kill, Shutdown::PowerCut]);
+        faults::shut_down(world, shutdown.unwrap());
+    }
+    world.damaged = false;
+}
+
+fn flip_in_derived_file(world: &mut World) -> Option<()> {
+    let file = world.pick(&non_empty_files(&world.node.disk, &BINARY_DERIVED_FILES))?;
+    let len = world.node.disk.stat(&file).unwrap()?.len_bytes as usize;
+    trace::cover("damage to derived files");
+    flip(world, &file, 0..len);
+    Some(())
+}
+
+fn lose_derived_file(world: &mut World) -> Option<()> {
+    let suffixes = world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
+    let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
+    if file.ends_with("log-start-offset-checkpoint") {
+        // The only record of a log start offset in the middle of a segment.
+        world.ledger.all_partitions().for_each(|partition| partition.start_min = 0);
+    }
+    trace::cover("damage to derived files");
+    lose(world, &file);
+    Some(())
+}
+
+fn flip_in_partition_log(world: &mut World) -> Option<()> {
+    let (at, batches) = pick_partition(world)?;
+    let batch = world.pick(&batches)?;
+    flip(world, &batch.file, batch.bytes.start + BASE_OFFSET_LEN..batch.bytes.end);
+    mark_damaged(world, at, batch.offsets, &batches);
+    Some(())
+}
+
+fn lose_segment(world: &mut World) -> Option<()> {
+    let (at, batches) = pick_partition(world)?;
+    let file = world.pick(&batches)?.file;
+    let lost: Vec<_> = batches.iter().filter(|batch| batch.file == file).collect();
+    lose(world, &file);
+    mark_damaged(world, at, lost.first()?.offsets.start..lost.last()?.offsets.end, &batches);
+    Some(())
+}
+
+/// No record counts as hit: the partition must not be served at all.
+fn lose_partition_directory(world: &mut World) -> Option<()> {
+    let (_, batches) = pick_partition(world)?;
+    lose(world, batches.first()?.file.parent()?);
+    Some(())
+}
+
+fn flip_in_internal_log(world: &mut World, prefixes: &[&str]) -> Option<()> {
+    let prefix = world.pick(prefixes)?;
+    let batches = batches_in(&world.node.disk, |name| name.starts_with(prefix));
+    let followed = batches.windows(2).filter(|it| it[0].file.parent() == it[1].file.parent());
+    let batch = world.pick(&followed.map(|pair| &pair[0]).collect::<Vec<_>>())?;
+    flip(world, &batch.file, batch.bytes.start + BASE_OFFSET_LEN..batch.bytes.end);
+    Some(())
+}
+
+fn mark_damaged(world: &mut World, at: TopicPartition, hit: Range<i64>, log: &[StoredBatch]) {
+    trace::detail(format_args!("{at:?}: offsets {hit:?} are hit"));
+    let partition = world.ledger.partition(at);
+    if log.last().is_some_and(|last| last.offsets.end == hit.end) {
+        // No valid data follows, so the broker may treat it as a torn tail.
+        let previous = log.iter().rev().find(|batch| batch.offsets.end <= hit.start);
+        partition.forget_from(previous.map_or(hit.start, |batch| batch.offsets.end));
+    }
+    partition.damaged = hit;
+}
+
+fn pick_partition(world: &World) -> Option<(TopicPartition, Vec<StoredBatch>)> {
+    let at = world.pick(&world.ledger.settled_partitions())?;
+    let directory = format!("{at:?}");
+    Some((at, batches_in(&world.node.disk, |name| name == directory)))
+}
+
+/// The valid batches of the logs whose directory name is accepted, in order.
+fn batches_in(disk: &SimulatedDisk, accept: impl Fn(&str) -> bool) -> Vec<StoredBatch> {
+    let mut batches = Vec::new();
+    for file in non_empty_files(disk, &[".log"]) {
+        if !accept(file.parent().unwrap().file_name().unwrap().to_str().unwrap()) {
+            continue;
+        }
+        let content = disk.read(&file).unwrap().unwrap();
+        batches.extend(records::split(&content).into_iter().map_while(|bytes| {
+            let offsets = records::offsets(&content[bytes.clone()])?;
+            Some(StoredBatch { file: file.clone(), bytes, offsets })
+        }));
+    }
+    batches
+}
+
+fn non_empty_files(disk: &SimulatedDisk, suffixes: &[&str]) -> Vec<PathBuf> {
+    let mut files = disk.all_files();
+    files.retain(|file| suffixes.iter().any(|suffix| file.to_str().unwrap().ends_with(suffix)));
+    files.retain(|file| disk.stat(file).unwrap().is_some_and(|stat| stat.len_bytes > 0));
+    files
+}
+
+fn flip(world: &World, file: &Path, within: Range<usize>) {
+    let (position, bit) = (within.start + world.below(within.len()), world.below(8) as u8);
+    trace::detail(format_args!("flipped bit {bit} of byte {position} ({within:?}) in {file:?}"));
+    world.node.disk.flip_bit(file, position, bit);
+}
+
+fn lose(world: &World, path: &Path) {
+    trace::detail(format_args!("lost {path:?}"));
+    world.node.disk.remove_dir_all(path).unwrap();
+    world.node.disk.write_back_all();
+}

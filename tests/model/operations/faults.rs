@@ -1,0 +1,70 @@
+//! Restarts, crashes and failures of the disk.
+
+use crate::ledger::Partition;
+use crate::node::{Fault, Shutdown};
+use crate::world::World;
+use crate::{oracles, trace};
+
+/// Restarts a broker that has crashed or exited, as a supervisor does.
+pub fn supervise(world: &mut World) {
+    loop {
+        if world.node.has_crashed() {
+            restart(world, Shutdown::Kill, None);
+        } else if world.node.has_given_up() {
+            assert!(world.node.injected.io_error, "the broker exits without an I/O error");
+            trace::cover("exits after an I/O error");
+            restart(world, Shutdown::Clean, None);
+        } else {
+            return;
+        }
+    }
+}
+
+pub fn inject(world: &mut World, fault: Fault) {
+    if matches!(fault, Fault::IoError { .. }) {
+        world.ledger.all_partitions().for_each(Partition::forget_unsynced);
+    }
+    world.node.inject(fault);
+}
+
+pub fn heal(world: &mut World, shutdown: Shutdown) {
+    if world.node.injected.io_error {
+        restart(world, shutdown, None);
+    } else {
+        world.node.end_exhaustion();
+    }
+}
+
+pub fn restart(world: &mut World, shutdown: Shutdown, fault: Option<Fault>) {
+    shut_down(world, shutdown);
+    if let Some(fault) = fault {
+        inject(world, fault);
+    }
+    start(world);
+}
+
+/// Returns how the process really ended.
+pub fn shut_down(world: &mut World, shutdown: Shutdown) -> Shutdown {
+    let shutdown = world.node.shut_down(shutdown);
+    if shutdown == Shutdown::PowerCut {
+        world.ledger.all_partitions().for_each(Partition::forget_unsynced);
+    }
+    world.ledger.restarted_since_doubt = true;
+    shutdown
+}
+
+/// Not every start is followed by a full audit: it opens all logs, which would hide faults of logs
+/// that stay closed.
+pub fn start(world: &mut World) {
+    trace::cover("starts");
+    if let Err(error) = world.node.start() {
+        assert!(world.node.is_impaired(), "the start is refused without a fault: {error}");
+        trace::detail(format_args!("the start is refused: {error}"));
+        return restart(world, Shutdown::Kill, None);
+    }
+    if world.below(2) == 0 {
+        oracles::audit(world);
+    } else {
+        oracles::check_topics(world);
+    }
+}

@@ -1,0 +1,158 @@
+//! Everything that clients, operators and the machine can do to the broker. An operation whose
+//! topic does not exist, or is in doubt, does nothing.
+
+mod backup;
+mod damage;
+mod faults;
+mod offsets;
+mod produce;
+mod topics;
+mod transactions;
+
+pub use self::damage::Damage;
+pub use self::faults::supervise;
+use crate::client::TopicPartition;
+pub use crate::client::data::Acks;
+use crate::ledger::{Outcome, TopicChange, TopicConfig};
+use crate::node::{Fault, Shutdown};
+use crate::oracles;
+use crate::world::World;
+
+/// Which of the two producers of a kind, groups or log directories.
+type Index = usize;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Operation {
+    /// With a partition count.
+    CreateTopic(&'static str, usize, TopicConfig),
+    DeleteTopic(&'static str),
+    RecreateTopic(&'static str, usize, TopicConfig),
+    AddPartition(&'static str),
+    AlterConfig(&'static str, TopicConfig),
+    /// So that a coordinator's log rolls and is compacted.
+    ShrinkCoordinatorSegments(Index),
+    Produce(Target, Payload, Acks),
+    ProduceIdempotent(Index, Target, Payload),
+    /// As if the response had been lost.
+    RetryLastBatch(Index, Target),
+    ProduceTransactional(Index, Target, Payload),
+    /// Producer, then group.
+    CommitOffsetTransactional(Index, Index, Target),
+    EndTransaction(Index, Outcome),
+    /// A new instance fences the transactional producer.
+    RestartProducer(Index),
+    CommitOffset(Index, Target),
+    /// Up to this percentage of the log end offset.
+    DeleteRecords(Target, i64),
+    Move(Target, Index),
+    AwaitMoves,
+    /// In milliseconds; triggers retention, compaction and checkpoints.
+    AdvanceClock(i64),
+    Audit,
+    EvictPageCache,
+    /// With a fault that strikes during the start.
+    Restart(Shutdown, Option<Fault>),
+    Inject(Fault),
+    /// Ends injected faults, with a restart if they need one.
+    Heal(Shutdown),
+    /// Damages the files of the stopped broker.
+    Damage(Shutdown, Damage),
+    Backup,
+    Restore,
+}
+
+/// A topic, and a partition index that is taken modulo its partition count.
+#[derive(Clone, Copy, Debug)]
+pub struct Target(pub &'static str, pub usize);
+
+/// The size of a batch, and what chooses its keys and tombstones.
+#[derive(Clone, Copy, Debug)]
+pub struct Payload {
+    pub records: usize,
+    pub seed: u16,
+}
+
+pub fn apply(world: &mut World, operation: Operation) {
+    // `None`: it did not apply, or failed under a fault.
+    let _: Option<()> = try_apply(world, operation);
+    world.ledger.apply_retention(world.node.now_ms());
+}
+
+/// Ends all faults, and requires that every kind of client makes progress.
+pub fn finish(world: &mut World) {
+    faults::heal(world, Shutdown::Kill);
+    write_everywhere(world);
+    // Repeated, because a crash that was injected earlier may strike only now.
+    faults::restart(world, Shutdown::PowerCut, None);
+    write_everywhere(world);
+    for client in 0..world.ledger.transactional_clients.len() {
+        transactions::restart_producer(world, client);
+    }
+    oracles::audit(world);
+}
+
+fn write_everywhere(world: &mut World) {
+    for partition in world.ledger.settled_partitions() {
+        produce::plain(world, partition, Payload { records: 1, seed: 1 }, Acks::All);
+    }
+}
+
+fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
+    match operation {
+        Operation::CreateTopic(name, count, config) => {
+            topics::change(world, name, TopicChange::Create(count, config))?;
+        }
+        Operation::DeleteTopic(name) => topics::change(world, name, TopicChange::Delete)?,
+        Operation::RecreateTopic(name, count, config) => {
+            topics::change(world, name, TopicChange::Delete);
+            topics::change(world, name, TopicChange::Create(count, config))?;
+        }
+        Operation::AddPartition(name) => topics::add_partition(world, name)?,
+        Operation::AlterConfig(name, config) => {
+            topics::change(world, name, TopicChange::Configure(config))?;
+        }
+        Operation::ShrinkCoordinatorSegments(which) => {
+            topics::shrink_coordinator_segments(world, which);
+        }
+        Operation::Produce(to, payload, acks) => {
+            produce::plain(world, to.resolve(world)?, payload, acks)?;
+        }
+        Operation::ProduceIdempotent(client, to, payload) => {
+            produce::idempotent(world, client, to.resolve(world)?, payload)?;
+        }
+        Operation::RetryLastBatch(client, to) => {
+            produce::send_last_batch(world, client, to.resolve(world)?)?;
+        }
+        Operation::ProduceTransactional(client, to, payload) => {
+            transactions::produce(world, client, to.resolve(world)?, payload)?;
+        }
+        Operation::CommitOffsetTransactional(client, group, at) => {
+            transactions::commit_offset(world, client, group, at.resolve(world)?)?;
+        }
+        Operation::EndTransaction(client, outcome) => transactions::end(world, client, outcome)?,
+        Operation::RestartProducer(client) => transactions::restart_producer(world, client)?,
+        Operation::CommitOffset(group, at) => offsets::commit(world, group, at.resolve(world)?)?,
+        Operation::DeleteRecords(at, percent) => {
+            topics::delete_records(world, at.resolve(world)?, percent)?;
+        }
+        Operation::Move(at, to) => topics::move_partition(world, at.resolve(world)?, to)?,
+        Operation::AwaitMoves => (!world.may_fail()).then(|| world.node.await_moves())?,
+        Operation::AdvanceClock(step_ms) => world.advance_clock(step_ms),
+        Operation::Audit => oracles::audit(world),
+        Operation::EvictPageCache => world.node.disk.evict(),
+        Operation::Restart(shutdown, fault) => faults::restart(world, shutdown, fault),
+        Operation::Inject(fault) => faults::inject(world, fault),
+        Operation::Heal(shutdown) => faults::heal(world, shutdown),
+        Operation::Damage(shutdown, kind) => damage::run(world, shutdown, kind),
+        Operation::Backup => backup::back_up(world),
+        Operation::Restore => backup::restore(world),
+    }
+    Some(())
+}
+
+impl Target {
+    fn resolve(self, world: &World) -> Option<TopicPartition> {
+        let count = world.ledger.settled_topic(self.0)?.partitions.len();
+        Some(TopicPartition { topic: self.0, index: (self.1 % count) as i32 })
+    }
+}

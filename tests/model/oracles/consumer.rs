@@ -1,0 +1,93 @@
+//! Reads a partition to its end as Kafka's consumer does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::fetch_response::PartitionData;
+
+use crate::client::data::{self, EARLIEST, Isolation};
+use crate::client::{Failure, Reply, TopicPartition};
+use crate::records::{self, Record};
+use crate::world::World;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Consumed {
+    pub record: Record,
+    /// A `read_committed` consumer drops it.
+    pub is_aborted: bool,
+}
+
+#[derive(Debug)]
+pub struct Scan {
+    /// The offsets that the consumer has passed without an error.
+    pub covered: Range<i64>,
+    /// By offset.
+    pub records: BTreeMap<i64, Consumed>,
+    /// The highest log start offset seen.
+    pub log_start: i64,
+    pub reached_end: bool,
+}
+
+pub fn scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isolation) -> Scan {
+    let mut scan =
+        Scan { covered: from..from, records: BTreeMap::new(), log_start: 0, reached_end: false };
+    let bytes_max = world.pick(&[700, 1 << 20]).unwrap();
+    while !scan.reached_end {
+        let fetched = world.request(("Fetch", at, scan.covered.end, isolation), |world| {
+            match data::fetch(&mut world.node, at, scan.covered.end, isolation, bytes_max) {
+                Ok(fetched) => scan.consume(&fetched, isolation),
+                Err(failure @ Failure::Error(ResponseError::OffsetOutOfRange)) => {
+                    let start = data::list_offset(&mut world.node, at, EARLIEST, isolation)?;
+                    (start > scan.covered.end).then_some(()).ok_or(failure)?;
+                    (scan.covered.end, scan.log_start) = (start, start);
+                    Ok(())
+                }
+                Err(failure) => Err(failure),
+            }
+        });
+        if fetched.is_none() {
+            break;
+        }
+    }
+    scan
+}
+
+impl Scan {
+    fn consume(&mut self, fetched: &PartitionData, isolation: Isolation) -> Reply<()> {
+        let end = match isolation {
+            Isolation::ReadUncommitted => fetched.high_watermark,
+            Isolation::ReadCommitted => fetched.last_stable_offset,
+        };
+        self.log_start = self.log_start.max(fetched.log_start_offset);
+        let bytes = fetched.records.clone().unwrap_or_default();
+        let position = self.covered.end;
+        let mut announced = fetched.aborted_transactions.clone().unwrap_or_default();
+        let mut aborting = BTreeSet::new();
+        for range in records::split(&bytes) {
+            let corrupt = Failure::CorruptBatch(self.covered.end);
+            let batch = records::decode(&bytes[range]).ok_or(corrupt)?;
+            assert!(batch.offsets.start < end, "{:?} served beyond the end {end}", batch.offsets);
+            let begun = announced.extract_if(.., |it| it.first_offset < batch.offsets.end);
+            aborting.extend(begun.map(|it| it.producer_id.0));
+            if batch.is_abort_marker {
+                aborting.remove(&batch.transaction.unwrap());
+            }
+            let is_aborted = batch.transaction.is_some_and(|id| aborting.contains(&id));
+            for (offset, record) in batch.records.into_iter().filter(|it| it.0 >= position) {
+                assert!(offset >= self.covered.end, "offset {offset} is served out of order");
+                self.records.insert(offset, Consumed { record, is_aborted });
+            }
+            self.covered.end = self.covered.end.max(batch.offsets.end);
+        }
+        self.reached_end = self.covered.end >= end;
+        if !self.reached_end && self.covered.end == position {
+            if !bytes.is_empty() {
+                return Err(Failure::CorruptBatch(position));
+            }
+            // No batch is left below the end: the consumer has seen all there is.
+            (self.covered.end, self.reached_end) = (end, true);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! A committed offset is the last acknowledged commit, or a later one whose outcome is unknown.
+//! Offsets of aborted transactions and of a deleted topic never show.
+
+use kafka_protocol::ResponseError;
+
+use crate::client::{Failure, TopicPartition, coordinators};
+use crate::generator::TOPICS;
+use crate::ledger::{GROUPS, Ledger, Outcome};
+use crate::world::World;
+
+const NO_OFFSET: i64 = -1;
+
+pub fn check_offsets(world: &mut World) {
+    for topic in TOPICS {
+        for group in 0..GROUPS.len() {
+            check_group(world, group, topic);
+        }
+    }
+}
+
+fn check_group(world: &mut World, group: usize, topic: &'static str) -> Option<()> {
+    let count = world.ledger.settled_topic(topic)?.partitions.len();
+    let served = world.request(("OffsetFetch", GROUPS[group]), |world| {
+        coordinators::fetch_offsets(&mut world.node, GROUPS[group], topic, count)
+    })?;
+    for (index, reply) in (0..).zip(served) {
+        let at = TopicPartition { topic, index };
+        if reply != Err(Failure::Error(ResponseError::UnstableOffsetCommit))
+            && let Some(offset) = world.expect(("OffsetFetch", at), reply)
+        {
+            check_offset(&mut world.ledger, group, at, offset);
+        }
+    }
+    Some(())
+}
+
+fn check_offset(ledger: &mut Ledger, group: usize, at: TopicPartition, offset: i64) {
+    let mut commits = ledger.partition(at).commits[group].clone();
+    let evidence = format!("offset {offset} of {} for {at:?}", GROUPS[group]);
+    if offset != NO_OFFSET {
+        let Some(index) = commits.iter().position(|commit| commit.offset == offset) else {
+            panic!("{evidence} was superseded, or never committed for this topic: {commits:?}");
+        };
+        commits.drain(..index);
+        commits[0].is_acknowledged = true;
+        if let Some(number) = commits[0].transaction {
+            ledger.transactions.observe(number, Outcome::Commit, &evidence);
+        }
+    }
+    for later in commits.iter().filter(|commit| commit.offset > offset && commit.is_acknowledged) {
+        let Some(number) = later.transaction else {
+            panic!("{evidence} is older than the acknowledged commit {}", later.offset);
+        };
+        // The offset is stable, so this commit is not pending any more.
+        ledger.transactions.observe(number, Outcome::Abort, &evidence);
+    }
+    ledger.partition(at).commits[group] = commits;
+}

@@ -1,0 +1,119 @@
+//! Everything that one seed works on.
+
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
+
+use highwater::env::SeededRandom;
+
+use crate::client::{Failure, Reply};
+use crate::ledger::Ledger;
+use crate::node::Node;
+use crate::support::simulated_disk::{SimulatedDisk, below};
+use crate::trace;
+
+/// How long a client retries on a broker without faults.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+/// Attempts after which a retrying client also moves the broker's clock.
+const ATTEMPTS_IN_FROZEN_TIME: u32 = 10;
+
+pub struct World {
+    pub node: Node,
+    pub ledger: Ledger,
+    /// The disk that restoring the last backup gives, and the ledger of its moment.
+    pub backup: Option<(SimulatedDisk, Ledger)>,
+    /// Data that the broker cannot rebuild was damaged, so it may report errors.
+    pub damaged: bool,
+    /// Damage that costs records must be logged after this many warnings.
+    pub warnings_before_damage: usize,
+    random: SeededRandom,
+    last_id: i64,
+}
+
+impl World {
+    pub fn new(seed: u64) -> Self {
+        let mut node = Node::new(seed);
+        node.start().expect("a start on an empty disk");
+        let (ledger, random) = (Ledger::default(), SeededRandom::new(!seed));
+        Self {
+            node,
+            ledger,
+            backup: None,
+            damaged: false,
+            warnings_before_damage: 0,
+            random,
+            last_id: 0,
+        }
+    }
+
+    /// Identifies a record or an offset commit. Never repeats, not even after a restore.
+    pub fn next_id(&mut self) -> i64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub fn below(&self, bound: usize) -> usize {
+        below(&self.random, bound)
+    }
+
+    pub fn pick<T: Clone>(&self, choices: &[T]) -> Option<T> {
+        (!choices.is_empty()).then(|| choices[self.below(choices.len())].clone())
+    }
+
+    pub fn may_fail(&self) -> bool {
+        self.damaged || self.node.is_impaired()
+    }
+
+    /// Repeats `attempt` after retriable errors, as a client does. Under a fault, only errors that
+    /// pass by themselves are retried.
+    pub fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Reply<T>) -> Reply<T> {
+        let deadline = Instant::now() + RETRY_FOR;
+        let mut attempts = 0;
+        loop {
+            let failure = match attempt(self) {
+                Ok(value) => return Ok(value),
+                Err(failure) => failure,
+            };
+            attempts += 1;
+            let again = if self.may_fail() {
+                failure.is_transient() && attempts < ATTEMPTS_IN_FROZEN_TIME
+            } else {
+                failure.is_retriable() && Instant::now() < deadline
+            };
+            if !again {
+                return Err(failure);
+            }
+            if attempts > ATTEMPTS_IN_FROZEN_TIME {
+                self.advance_clock(1_000);
+            }
+            // The protocol offers nothing to wait on: this is the client's retry.backoff.ms.
+            std::thread::sleep(Duration::from_micros(100 << attempts.min(10)));
+        }
+    }
+
+    /// The progress oracle: a request may fail only under a fault.
+    #[track_caller]
+    pub fn expect<T>(&self, what: impl Debug, reply: Result<T, Failure>) -> Option<T> {
+        if let Err(failure) = &reply {
+            assert!(self.may_fail(), "{what:?} failed without a fault: {failure:?}");
+            trace::detail(format_args!("{what:?}: {failure:?}"));
+            trace::cover("requests that failed under a fault");
+        }
+        reply.ok()
+    }
+
+    /// [`World::retry`], then [`World::expect`].
+    #[track_caller]
+    pub fn request<T>(
+        &mut self,
+        what: impl Debug,
+        attempt: impl FnMut(&mut Self) -> Reply<T>,
+    ) -> Option<T> {
+        let reply = self.retry(attempt);
+        self.expect(what, reply)
+    }
+
+    pub fn advance_clock(&mut self, step_ms: i64) {
+        self.node.advance_clock(step_ms);
+        self.ledger.apply_retention(self.node.now_ms());
+    }
+}
