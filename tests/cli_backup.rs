@@ -8,6 +8,8 @@
 #[path = "support/golden.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod golden;
+#[path = "cli_backup/sources.rs"]
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

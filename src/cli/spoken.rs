@@ -1,4 +1,4 @@
-//! Durations for people.
+//! Durations, counts and sizes for people.
 
 use std::time::Duration;
 
@@ -15,6 +15,11 @@ pub(super) fn spoken(duration: Duration) -> String {
     } else {
         format!("{}.{}s", seconds, duration.subsec_millis() / 100)
     }
+}
+
+/// `1 record`, `2 records`.
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

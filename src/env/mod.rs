@@ -11,6 +11,8 @@ mod inputs;
 mod memory;
 mod no_room;
 mod overlay;
+mod pinned;
+mod private_file;
 mod process;
 mod random;
 mod shutdown;
@@ -31,6 +33,8 @@ pub use memory::{bound_allocator, give_memory_back, memory_limit};
 pub(crate) use no_room::is_out_of_descriptors;
 pub use no_room::{is_no_room, is_of_a_name};
 pub use overlay::{Change, Overlay};
+pub(crate) use pinned::{PinnedFile, Pins};
+pub(crate) use private_file::create_private;
 #[doc(hidden)]
 pub use process::is_hangup_ignored;
 pub use process::{

@@ -11,44 +11,58 @@ use zstd::stream::write::Encoder;
 use super::CHUNK_BYTES;
 use super::manifest::{self, Manifest, Member};
 use super::plan::Opened;
-use super::progress::Shown;
-use crate::env::{File, FileSystem, OpenMode};
+use crate::env::{File, FileSystem, OpenMode, create_private};
 use crate::types::Timestamp;
 
 /// The archive while it grows.
-pub(super) struct ArchiveWriter {
-    tar: Builder<Frames>,
+pub(super) struct ArchiveWriter<'a> {
+    tar: Builder<Frames<'a>>,
     synced: u64,
 }
 
-impl ArchiveWriter {
-    /// Goes on behind the first `bytes` of a file, which end with a whole member.
+impl<'a> ArchiveWriter<'a> {
+    /// Continues after the first `bytes` of a file, which end with a whole member. Only its owner
+    /// may read the file: it holds SCRAM keys and all records.
     pub fn open(files: &dyn FileSystem, path: &Path, bytes: u64, level: i32) -> io::Result<Self> {
-        let file = files.open(path, OpenMode::CreateOrKeep)?;
+        create_private(path)?;
+        let file = files.open(path, OpenMode::Existing)?;
         if file.len()? < bytes {
             return Err(io::Error::other("it is shorter than what was written to it"));
         }
         file.set_len(bytes)?;
-        let frames = Frames { out: Some(Output { file, position: bytes }), level, encoder: None };
-        Ok(Self { tar: Builder::new(frames), synced: bytes })
+        Ok(Self::new(Output { sink: Sink::File(file), position: bytes }, level))
     }
 
-    /// Adds a file.
+    /// Writes to a pipe.
+    pub fn stream(out: &'a mut dyn Write, level: i32) -> Self {
+        Self::new(Output { sink: Sink::Stream(out), position: 0 }, level)
+    }
+
+    fn new(out: Output<'a>, level: i32) -> Self {
+        let synced = out.position;
+        Self { tar: Builder::new(Frames { out: Some(out), level, encoder: None }), synced }
+    }
+
+    /// Adds a file, and shows its bytes to `observe`.
     pub fn member(
         &mut self,
         path: &str,
         opened: &Opened,
         taken: Timestamp,
-        shown: &mut Shown,
+        mut observe: impl FnMut(&[u8]),
     ) -> io::Result<Member> {
         let bytes = opened.bytes();
-        let reader = MemberReader { opened, at: 0, crc: 0, shown };
-        let mut reader = BufReader::with_capacity(CHUNK_BYTES, reader);
+        let reader = MemberReader { path, opened, at: 0, crc: 0, observe: &mut observe };
+        let capacity = usize::try_from(bytes).map_or(CHUNK_BYTES, |bytes| bytes.min(CHUNK_BYTES));
+        let mut reader = BufReader::with_capacity(capacity, reader);
         self.tar.append_data(&mut header(bytes, taken), path, &mut reader)?;
         self.tar.get_mut().end_frame()?;
         let MemberReader { at, crc, .. } = reader.into_inner();
         if at < bytes {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("{path} was cut")));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                format!("{path} was truncated while it was copied"),
+            ));
         }
         Ok(Member { path: path.to_owned(), bytes, crc })
     }
@@ -60,7 +74,7 @@ impl ArchiveWriter {
 
     /// Makes all whole members durable; their length.
     pub fn sync(&mut self) -> io::Result<u64> {
-        self.tar.get_mut().output()?.file.sync()?;
+        self.tar.get_mut().output()?.sync()?;
         self.synced = self.position();
         Ok(self.synced)
     }
@@ -73,7 +87,7 @@ impl ArchiveWriter {
         self.tar.get_mut().end_frame()?;
         self.tar.finish()?;
         self.tar.get_mut().end_frame()?;
-        self.tar.get_mut().output()?.file.sync()
+        self.tar.get_mut().output()?.sync()
     }
 
     fn position(&self) -> u64 {
@@ -91,10 +105,11 @@ fn header(bytes: u64, taken: Timestamp) -> Header {
 
 /// Pulls the bytes of a member.
 struct MemberReader<'a> {
+    path: &'a str,
     opened: &'a Opened,
     at: u64,
     crc: u32,
-    shown: &'a mut Shown,
+    observe: &'a mut dyn FnMut(&[u8]),
 }
 
 impl Read for MemberReader<'_> {
@@ -103,7 +118,9 @@ impl Read for MemberReader<'_> {
         let wanted = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
         let buffer = &mut buffer[..wanted];
         let read = match self.opened {
-            Opened::Prefix(file, _) => file.read_at(buffer, self.at)?,
+            Opened::Prefix(file, _) => file.read_at(buffer, self.at).map_err(|error| {
+                io::Error::new(error.kind(), format!("reading {} failed: {error}", self.path))
+            })?,
             Opened::Bytes(bytes) => {
                 let from = usize::try_from(self.at).unwrap_or(bytes.len());
                 buffer.copy_from_slice(&bytes[from..from + wanted]);
@@ -112,25 +129,39 @@ impl Read for MemberReader<'_> {
         };
         self.crc = crc32c::crc32c_append(self.crc, &buffer[..read]);
         self.at += read as u64;
-        self.shown.add(read as u64);
+        (self.observe)(&buffer[..read]);
         Ok(read)
     }
 }
 
 /// Compresses what is written, a frame for each member.
-struct Frames {
+struct Frames<'a> {
     /// Where frames go; the encoder has it while one is open.
-    out: Option<Output>,
+    out: Option<Output<'a>>,
     level: i32,
-    encoder: Option<Encoder<'static, Output>>,
+    encoder: Option<Encoder<'static, Output<'a>>>,
 }
 
-struct Output {
-    file: Arc<dyn File>,
+struct Output<'a> {
+    sink: Sink<'a>,
     position: u64,
 }
 
-impl Frames {
+enum Sink<'a> {
+    File(Arc<dyn File>),
+    Stream(&'a mut dyn Write),
+}
+
+impl Output<'_> {
+    fn sync(&mut self) -> io::Result<()> {
+        match &mut self.sink {
+            Sink::File(file) => file.sync(),
+            Sink::Stream(out) => out.flush(),
+        }
+    }
+}
+
+impl<'a> Frames<'a> {
     fn end_frame(&mut self) -> io::Result<()> {
         if let Some(encoder) = self.encoder.take() {
             self.out = Some(encoder.finish()?);
@@ -138,12 +169,12 @@ impl Frames {
         Ok(())
     }
 
-    fn output(&mut self) -> io::Result<&Output> {
+    fn output(&mut self) -> io::Result<&mut Output<'a>> {
         self.end_frame()?;
-        self.out.as_ref().ok_or_else(failed_before)
+        self.out.as_mut().ok_or_else(failed_before)
     }
 
-    fn encoder(&mut self) -> io::Result<&mut Encoder<'static, Output>> {
+    fn encoder(&mut self) -> io::Result<&mut Encoder<'static, Output<'a>>> {
         if let Some(out) = self.out.take() {
             let mut encoder = Encoder::new(out, self.level)?;
             encoder.include_checksum(true)?;
@@ -157,7 +188,7 @@ fn failed_before() -> io::Error {
     io::Error::other("a write before this one has failed")
 }
 
-impl Write for Frames {
+impl Write for Frames<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.encoder()?.write(bytes)
     }
@@ -167,9 +198,12 @@ impl Write for Frames {
     }
 }
 
-impl Write for Output {
+impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write_all_at(bytes, self.position)?;
+        match &mut self.sink {
+            Sink::File(file) => file.write_all_at(bytes, self.position)?,
+            Sink::Stream(out) => out.write_all(bytes)?,
+        }
         self.position += bytes.len() as u64;
         Ok(bytes.len())
     }

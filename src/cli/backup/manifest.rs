@@ -5,6 +5,8 @@
 //! 1970), `directories` (how many log directories), `partitions`, `cleaned`: an object of partition and the offset up to which
 //! compaction may have gone, `members`: an array of `[path, bytes, CRC-32C of the bytes]`. The bytes of the object itself are
 //! under the checksum of their zstd frame. Version 1 has neither `directories`, which is 1, nor `cleaned`.
+//! `problems`, an array of sentences, says what was missing or damaged in the source; it is left out
+//! if there is none, and readers that do not know it ignore it.
 //!
 //! Of several log directories the members' paths begin with `dir1/`, `dir2/` and so on, which no partition is called.
 
@@ -63,6 +65,8 @@ pub(in crate::cli) struct Manifest {
     /// Of compacted logs, by the name of the partition's directory: keys below the offset may have been superseded by what is
     /// below it too. `None` if the archive does not say.
     pub cleaned: Option<BTreeMap<String, Offset>>,
+    /// What was missing or damaged in the log directories.
+    pub problems: Vec<String>,
     /// In the order of the archive.
     pub members: Vec<Member>,
 }
@@ -70,7 +74,7 @@ pub(in crate::cli) struct Manifest {
 impl Manifest {
     pub fn encode(&self) -> Vec<u8> {
         let members: Vec<Value> = self.members.iter().map(Member::to_json).collect();
-        json!({
+        let mut json = json!({
             "format": FORMAT,
             "version": VERSION,
             "release": env!("CARGO_PKG_VERSION"),
@@ -81,9 +85,11 @@ impl Manifest {
             "partitions": self.partitions,
             "cleaned": self.cleaned.as_ref().map(cleaned_to_json),
             "members": members,
-        })
-        .to_string()
-        .into_bytes()
+        });
+        if !self.problems.is_empty() {
+            json["problems"] = json!(self.problems);
+        }
+        json.to_string().into_bytes()
     }
 
     /// The text says what is wrong.
@@ -109,6 +115,7 @@ impl Manifest {
                     Value::Null => None,
                     cleaned => Some(cleaned_of_json(cleaned)?),
                 },
+                problems: problems_of_json(&json["problems"]),
                 members: json["members"]
                     .as_array()?
                     .iter()
@@ -118,6 +125,11 @@ impl Manifest {
         };
         read().ok_or_else(|| "a field is missing or malformed".to_owned())
     }
+}
+
+/// The strings of an array; none if there is no array.
+pub(super) fn problems_of_json(json: &Value) -> Vec<String> {
+    json.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn cleaned_to_json(cleaned: &BTreeMap<String, Offset>) -> Value {

@@ -1,10 +1,16 @@
 //! `highwater backup`: the log directories of a node, as they were at one moment, in one archive, beside the running broker.
 //!
-//! `moment` finds lengths of all logs that belong together, `plan` says which files that makes, `archive` writes them,
-//! `resume` keeps on disk how far that has come. docs/decisions/11-backup.md says why it is done so.
+//! `capture` collects a consistent state (`moment` cuts the logs), `plan` lists its files, `copy`
+//! writes them to the `archive` and `verify` checks them, `resume` records the progress on disk.
+//! docs/decisions/11-backup.md has the reasons.
 
 mod archive;
+mod capture;
+mod checkpoints;
+mod copy;
 pub(super) mod manifest;
+mod members;
+mod metadata;
 mod moment;
 mod plan;
 mod progress;
@@ -12,22 +18,34 @@ pub(super) mod restore;
 mod resume;
 mod rewind;
 mod roots;
+#[cfg(test)]
+mod tests;
+mod verify;
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 
 use self::archive::ArchiveWriter;
-use self::manifest::{Manifest, archived_path};
+use self::copy::{Destination, copy};
+use self::manifest::Manifest;
+use self::moment::Finder;
 use self::plan::Plan;
-use self::progress::Shown;
 use self::resume::Resume;
 use self::roots::Roots;
 use super::CommandError;
 use super::arguments::BrokerArguments;
+use super::spoken::counted;
+use super::table::printable;
 use crate::env::{Env, FileSystem, raise_descriptor_limit};
+
+/// The archive name that stands for standard output or input.
+const STANDARD_STREAM: &str = "-";
+
+/// Names or problems that one message lists.
+const LISTED_MAX: usize = 20;
 
 /// Bytes copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -35,7 +53,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// What to back up, and where to.
 #[derive(Clone, Debug, Args)]
 pub struct BackupArguments {
-    /// The archive to write: a tar file compressed with zstd
+    /// The archive to write: a tar file compressed with zstd; `-` for standard output
     #[arg(value_name = "ARCHIVE")]
     archive: PathBuf,
     /// A log directory of the broker, which may be running; once for each that it has
@@ -47,12 +65,18 @@ pub struct BackupArguments {
     /// How hard to compress, 1 to 19; records that producers compressed gain nothing from a high one
     #[arg(long, value_name = "LEVEL", default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
-    /// How long to look for a moment between two transactions
+    /// Timeout for finding a consistent state of all logs
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     patience: u64,
-    /// Forget what an interrupted backup has written, and begin again
+    /// Discard what an interrupted backup has written, and begin again
     #[arg(long)]
     restart: bool,
+    /// Write the archive even if partition directories are missing
+    #[arg(long)]
+    incomplete: bool,
+    /// Exit with 1 if a log is damaged; the archive is written all the same
+    #[arg(long)]
+    strict: bool,
 }
 
 /// Why there is no archive.
@@ -61,20 +85,23 @@ enum BackupError {
     /// Not a directory that can be backed up.
     #[error("{0}")]
     Refused(String),
-    /// No moment was found.
+    /// Every attempt had to be repeated.
     #[error(
-        "the logs of transactions never stood still for as long as it takes to look at {logs} logs, in {attempts} attempts: \
-         --patience SECONDS tries longer; else hold the transactional producers for a second"
+        "no consistent state was found in {attempts} attempts, the last time because of {log}: \
+         {reason}; --patience SECONDS tries longer"
     )]
-    Restless {
-        /// Logs looked at.
-        logs: usize,
-        /// How often.
+    NoConsistentCut {
+        /// What changed.
+        log: String,
+        /// How.
+        reason: &'static str,
+        /// How often it was tried.
         attempts: u64,
     },
     /// What was planned is not there any more.
     #[error(
-        "{path} has changed since the backup was interrupted, so it cannot go on: --restart begins again"
+        "{path} was replaced or deleted since the backup began, so it cannot be completed: \
+         --restart begins again; a higher `ulimit -n` or vm.max_map_count keeps more segments open"
     )]
     Changed {
         /// The file.
@@ -104,19 +131,54 @@ impl From<BackupError> for CommandError {
 
 pub(super) fn run(arguments: &BackupArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let env = Env::system();
-    // More files than allowed are said when they cannot be opened.
+    // Beyond the limit, files are pinned without a descriptor.
     let _ = raise_descriptor_limit();
-    let made = back_up(&env, arguments)?;
-    let bytes = made.members.iter().map(|member| member.bytes).sum::<u64>();
-    writeln!(
-        out,
-        "{}: {} partitions, {} files, {bytes} bytes, as of {}",
-        arguments.archive.display(),
-        made.partitions,
-        made.members.len(),
-        super::moment::written(made.taken)
-    )?;
+    let is_stream = arguments.archive == Path::new(STANDARD_STREAM);
+    if is_stream && io::stdout().is_terminal() {
+        let text = "an archive is not written to a terminal: name a file, or use a pipe";
+        return Err(CommandError::Usage(text.to_owned()));
+    }
+    let made = if is_stream { stream(&env, arguments, out) } else { back_up(&env, arguments) }?;
+    warn_of_problems(&made);
+    let summary = format!("{}: {}", arguments.archive.display(), summary(&made));
+    match is_stream {
+        true => progress::say(&summary),
+        false => writeln!(out, "{summary}")?,
+    }
+    if arguments.strict && !made.problems.is_empty() {
+        let text = "the archive was written, but its source has missing or damaged logs";
+        return Err(CommandError::Failed(text.to_owned()));
+    }
     Ok(())
+}
+
+fn summary(manifest: &Manifest) -> String {
+    let bytes = manifest.members.iter().map(|member| member.bytes).sum::<u64>();
+    let problems = match manifest.problems.len() as u64 {
+        0 => String::new(),
+        count => format!(", INCOMPLETE: {} missing or damaged", counted(count, "file")),
+    };
+    format!(
+        "{} partitions, {} files, {bytes} bytes, as of {}{problems}",
+        manifest.partitions,
+        manifest.members.len(),
+        super::moment::written(manifest.taken)
+    )
+}
+
+fn warn_of_problems(manifest: &Manifest) {
+    for problem in manifest.problems.iter().take(LISTED_MAX) {
+        progress::say(&format!("warning: {}", printable(problem)));
+    }
+    if let Some(more @ 1..) = manifest.problems.len().checked_sub(LISTED_MAX) {
+        progress::say(&format!("warning: {more} more are listed in {}", manifest::FILE_NAME));
+    }
+    if !manifest.problems.is_empty() {
+        progress::say(
+            "warning: the archive has these logs as they were on disk; see `highwater check` and \
+             `highwater repair`",
+        );
+    }
 }
 
 fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupError> {
@@ -130,25 +192,56 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
         Resume::forget(files, archive).map_err(BackupError::at(archive))?;
     }
     let (plan, resume) = match Resume::open(files, archive).map_err(BackupError::at(archive))? {
-        Some(resume) => {
-            let plan = Plan::again(files, &roots, &resume)?;
-            progress::say(&format!(
-                "an interrupted backup goes on behind {} files",
-                resume.done.len()
-            ));
+        Some(mut resume) => {
+            let plan = Plan::again(&roots, &mut resume)?;
+            let (done, all) = (resume.done.len(), plan.sources.len());
+            progress::say(&format!("the interrupted backup goes on: {done} of {all} files done"));
             (plan, resume)
         }
         None => {
-            let patience = Duration::from_secs(arguments.patience);
-            let logs = moment::find(env, &roots.paths, patience)?;
-            let plan = Plan::new(env, &roots, logs)?;
+            let plan = plan(env, arguments, &roots)?;
             let begun = Resume::begin(files, archive, &plan).map_err(BackupError::at(archive))?;
             (plan, begun)
         }
     };
-    let manifest = write(env, arguments, &roots, &plan, resume)?;
+    let name = &resume::partial(archive);
+    let writer = ArchiveWriter::open(files, name, resume.archive_bytes, arguments.level);
+    let to =
+        Destination { archive: writer.map_err(BackupError::at(name))?, name, resume: Some(resume) };
+    let manifest = copy(files, &roots, plan, to)?;
     finish(files, archive).map_err(BackupError::at(archive))?;
     Ok(manifest)
+}
+
+fn stream(
+    env: &Env,
+    arguments: &BackupArguments,
+    out: &mut dyn Write,
+) -> Result<Manifest, BackupError> {
+    let files = env.files.as_ref();
+    let roots = Roots::look(files, arguments.directories(files)?)?;
+    let plan = plan(env, arguments, &roots)?;
+    let archive = ArchiveWriter::stream(out, arguments.level);
+    let to = Destination { archive, name: Path::new("standard output"), resume: None };
+    copy(files, &roots, plan, to)
+}
+
+fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, BackupError> {
+    let mut finder = Finder::new(env, roots);
+    let patience = Duration::from_secs(arguments.patience);
+    let capture =
+        moment::with_retries(env, patience, || capture::capture(env, roots, &mut finder))?;
+    if !capture.missing.is_empty() && !arguments.incomplete {
+        let names: Vec<&str> =
+            capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();
+        return Err(BackupError::Refused(format!(
+            "the directory of {} is missing, or is a symbolic link without a target: {}\n\
+             Put it back, or use --incomplete to back up the rest",
+            counted(capture.missing.len() as u64, "partition"),
+            names.join(", ")
+        )));
+    }
+    Plan::new(roots, &capture)
 }
 
 impl BackupArguments {
@@ -166,45 +259,6 @@ impl BackupArguments {
     }
 }
 
-/// Writes what the archive lacks.
-fn write(
-    env: &Env,
-    arguments: &BackupArguments,
-    roots: &Roots,
-    plan: &Plan,
-    mut resume: Resume,
-) -> Result<Manifest, BackupError> {
-    let partial = resume::partial(&arguments.archive);
-    let failed = || BackupError::at(&partial);
-    let mut shown = Shown::new("backed up", plan.bytes());
-    let mut archive =
-        ArchiveWriter::open(env.files.as_ref(), &partial, resume.archive_bytes, arguments.level)
-            .map_err(failed())?;
-    let mut members = std::mem::take(&mut resume.done);
-    for member in members.iter().filter(|member| !member.is_absent()) {
-        shown.add(member.bytes);
-    }
-    for source in &plan.sources[members.len().min(plan.sources.len())..] {
-        let path = archived_path(roots.paths.len(), source.root, &source.path);
-        let Some(opened) = source.open(env.files.as_ref(), roots)? else {
-            members.push(manifest::Member::absent(&path));
-            continue;
-        };
-        let taken = plan.manifest.taken;
-        let member = archive.member(&path, &opened, taken, &mut shown).map_err(failed())?;
-        members.push(member);
-        if archive.unsynced() >= resume::SYNC_BYTES {
-            let bytes = archive.sync().map_err(failed())?;
-            resume.record(&members, bytes).map_err(failed())?;
-        }
-    }
-    members.retain(|member| !member.is_absent());
-    let cleaned = Some(roots.cleaned(env.files.as_ref())?);
-    let manifest = Manifest { members, cleaned, ..plan.manifest.clone() };
-    archive.finish(&manifest).map_err(failed())?;
-    Ok(manifest)
-}
-
 /// The archive gets its name once it is whole.
 fn finish(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
     files.rename(&resume::partial(archive), archive)?;
@@ -218,4 +272,10 @@ fn sync_parent(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
         Some(parent) => files.sync_dir(parent),
         None => Ok(()),
     }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }

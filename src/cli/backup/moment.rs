@@ -1,33 +1,42 @@
-//! Finds lengths of all logs that belong together while the broker appends to them.
+//! Finds a consistent cut through all logs while the broker appends to them.
 //!
-//! A log only grows at its end, so its length at some instant stands for what it held then. The logs of coordinators are
-//! measured, then all others, then those of coordinators again. Offsets committed before the first measure are of records
-//! that were there by then, so they lie in what was measured later. If no transaction began, was decided or ended between
-//! the two measures, then every marker in any log belongs to a decision that the archive holds, and whatever was decided is
-//! brought to its end by the coordinator that reads it back. Otherwise it is tried again.
+//! The broker stamps coordinator records and transaction markers with its clock, after everything
+//! that they depend on was appended. So the batches stamped up to a time, with all that was in the
+//! logs at that time, are a consistent state.
 //!
-//! The files are opened before they are measured: what is open stays readable when it is deleted or replaced by a cleaned
-//! one. A log that got another segment meanwhile is measured again too.
+//! 1. `survey` notes the length of every segment.
+//! 2. The time of the cut is read from the clock.
+//! 3. `pinned_log` opens every segment, so that retention and compaction cannot remove it.
+//! 4. `tail` reads what was appended between 1 and 3. A log is cut before its first batch stamped
+//!    after the time of the cut, or before the first batch of a transaction that its coordinator
+//!    did not know then (`transactions`).
+//!
+//! An attempt is repeated only if its result cannot be proved consistent; see [`AttemptError`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
-
-use super::BackupError;
-use crate::env::{Env, File, FileSystem, OpenMode};
-use crate::log::scan::{ScanEnd, scan};
-use crate::storage::DirectoryName;
-
+mod pinned_log;
+mod survey;
+mod tail;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
-/// What committed offsets may grow by between two measures and still be looked through.
-const TAIL_BYTES_MAX: u64 = 16 * 1024 * 1024;
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
 
-/// How often files may vanish between the listing of a directory and their opening before that is an error.
-const LISTINGS_MAX: usize = 100;
+pub(super) use self::pinned_log::{PinnedLog, PinnedSegment, segment_base, topic_id_in};
+use self::survey::Survey;
+use self::tail::Tail;
+use self::transactions::CoordinatorState;
+use super::BackupError;
+use super::roots::Roots;
+use crate::env::{Env, Pins, give_way};
+use crate::storage::DirectoryName;
+use crate::types::Timestamp;
+
+/// How far the wall clock may deviate from the monotonic clock during an attempt.
+const CLOCK_STEP_MS_MAX: u64 = 5;
 
 /// Why a log matters to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,126 +46,6 @@ pub(super) enum Role {
     /// `__consumer_offsets`, `__share_group_state`: what points into other logs.
     Groups,
     Records,
-}
-
-/// A segment, open.
-#[derive(Clone, Debug)]
-pub(super) struct OpenSegment {
-    /// Name of the file.
-    pub name: String,
-    pub file: Arc<dyn File>,
-    /// Bytes at the moment.
-    pub bytes: u64,
-}
-
-/// A log with all its segments, the oldest first.
-#[derive(Clone, Debug)]
-pub(super) struct OpenLog {
-    /// Which log directory holds it.
-    pub root: usize,
-    /// Name of its directory there.
-    pub name: String,
-    role: Role,
-    pub segments: Vec<OpenSegment>,
-}
-
-/// All logs of clients and coordinators at one moment. Blocks, and reads nothing but lengths and names as a rule.
-pub(super) fn find(
-    env: &Env,
-    directories: &[PathBuf],
-    patience: Duration,
-) -> Result<Vec<OpenLog>, BackupError> {
-    let files = env.files.as_ref();
-    let deadline = env.clock.monotonic() + patience;
-    let mut logs = Vec::new();
-    reopen_changed(files, directories, &mut logs)?;
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        // Not slept between attempts: the moment that is looked for is shorter than any sleep.
-        if measure(&mut logs).map_err(BackupError::at(&directories[0]))?
-            && !reopen_changed(files, directories, &mut logs)?
-        {
-            refuse_repeated(&logs, directories)?;
-            return Ok(logs);
-        }
-        if env.clock.monotonic() > deadline {
-            return Err(BackupError::Restless { logs: logs.len(), attempts });
-        }
-    }
-}
-
-/// Sets all lengths; false if they do not belong together.
-fn measure(logs: &mut [OpenLog]) -> io::Result<bool> {
-    for log in logs.iter_mut().filter(|log| log.role != Role::Records) {
-        log.measure()?;
-    }
-    for log in logs.iter_mut().filter(|log| log.role == Role::Records) {
-        log.measure()?;
-    }
-    for log in logs.iter().filter(|log| log.role != Role::Records) {
-        if !log.is_settled()? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-impl OpenLog {
-    fn open(
-        files: &dyn FileSystem,
-        directory: &Path,
-        root: usize,
-        name: &str,
-    ) -> io::Result<Option<Self>> {
-        for _ in 0..LISTINGS_MAX {
-            let Some(names) = segments(files, &directory.join(name))? else { return Ok(None) };
-            let open = |name: String, directory: &Path| {
-                let file = files.open(&directory.join(&name), OpenMode::ReadOnly)?;
-                Ok(OpenSegment { bytes: file.len()?, name, file })
-            };
-            let opened: io::Result<Vec<_>> =
-                names.into_iter().map(|segment| open(segment, &directory.join(name))).collect();
-            match opened {
-                Ok(segments) => {
-                    let (name, role) = (name.to_owned(), role(name));
-                    return Ok(Some(Self { root, name, role, segments }));
-                }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Err(io::ErrorKind::NotFound.into())
-    }
-
-    /// Only the last segment grows.
-    fn measure(&mut self) -> io::Result<()> {
-        let Some(last) = self.segments.last_mut() else { return Ok(()) };
-        last.bytes = last.file.len()?;
-        Ok(())
-    }
-
-    /// Whether nothing has come since the measure that has to do with transactions.
-    fn is_settled(&self) -> io::Result<bool> {
-        let Some(last) = self.segments.last() else { return Ok(true) };
-        let more = last.file.len()?.saturating_sub(last.bytes);
-        match self.role {
-            _ if more == 0 => Ok(true),
-            Role::Transactions | Role::Records => Ok(false),
-            Role::Groups if more > TAIL_BYTES_MAX => Ok(false),
-            Role::Groups => has_no_transactions(last, more),
-        }
-    }
-}
-
-fn has_no_transactions(segment: &OpenSegment, more: u64) -> io::Result<bool> {
-    let mut tail = vec![0; usize::try_from(more).map_err(|_| io::ErrorKind::FileTooLarge)?];
-    let read = segment.file.read_at(&mut tail, segment.bytes)?;
-    let mut batches = scan(&tail[..read]);
-    let is_plain = batches.by_ref().all(|(_, batch)| {
-        batch.header().is_some_and(|header| !header.is_transactional() && !header.is_control())
-    });
-    Ok(is_plain && batches.ending() == Some(ScanEnd::Exhausted))
 }
 
 /// By the name of its directory.
@@ -171,84 +60,170 @@ pub(super) fn role(name: &str) -> Role {
     }
 }
 
-/// Opens logs that are new or have another newest segment, and forgets those that are gone; true if there were any. What is gone
-/// may have been moved into a directory that was listed before.
-fn reopen_changed(
-    files: &dyn FileSystem,
-    directories: &[PathBuf],
-    logs: &mut Vec<OpenLog>,
-) -> Result<bool, BackupError> {
-    let mut changed = false;
-    for (root, directory) in directories.iter().enumerate() {
-        let names = partitions(files, directory).map_err(BackupError::at(directory))?;
-        let before = logs.len();
-        logs.retain(|log| log.root != root || names.contains(&log.name));
-        changed |= logs.len() < before;
-        for name in names {
-            changed |= reopen(files, directory, root, &name, logs)?;
+/// All logs of clients and coordinators, cut at one time.
+#[derive(Debug)]
+pub(super) struct Moment {
+    pub at: Timestamp,
+    /// Sorted by log directory and name.
+    pub logs: Vec<PinnedLog>,
+    /// Partition directories that were listed but could not be opened: deleted, moved between log
+    /// directories, or symbolic links without a target.
+    pub vanished: Vec<String>,
+}
+
+/// Why an attempt has no result.
+#[derive(Debug)]
+pub(super) enum AttemptError {
+    /// The broker changed a log in a way that hides its state at the time of the cut.
+    Retry { log: String, reason: &'static str },
+    /// Another attempt would fail too.
+    Fatal(BackupError),
+}
+
+impl AttemptError {
+    pub fn retry(log: &str, reason: &'static str) -> Self {
+        Self::Retry { log: log.to_owned(), reason }
+    }
+
+    /// An I/O error in a log. A file that has vanished was deleted by the broker.
+    pub fn at(log: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
+        move |error| match error.kind() {
+            io::ErrorKind::NotFound => {
+                Self::retry(&log.display().to_string(), "a file was deleted while it was read")
+            }
+            _ => Self::Fatal(BackupError::at(log)(error)),
         }
     }
-    Ok(changed)
 }
 
-fn reopen(
-    files: &dyn FileSystem,
-    directory: &Path,
-    root: usize,
-    name: &str,
-    logs: &mut Vec<OpenLog>,
-) -> Result<bool, BackupError> {
-    let path = directory.join(name);
-    let at = logs.iter().position(|log| log.root == root && log.name == name);
-    let newest = segments(files, &path).map_err(BackupError::at(&path))?;
-    let newest = newest.and_then(|names| names.last().cloned());
-    let known = at.and_then(|at| logs[at].segments.last().map(|segment| segment.name.clone()));
-    if at.is_some() && newest == known {
-        return Ok(false);
+impl From<BackupError> for AttemptError {
+    fn from(error: BackupError) -> Self {
+        Self::Fatal(error)
     }
-    let opened = OpenLog::open(files, directory, root, name).map_err(BackupError::at(&path))?;
-    match (at, opened) {
-        (Some(at), Some(log)) => logs[at] = log,
-        (Some(at), None) => drop(logs.remove(at)),
-        (None, opened) => logs.extend(opened),
-    }
-    Ok(true)
 }
 
-/// A node does not start on such directories either before one of the two is set aside.
-fn refuse_repeated(logs: &[OpenLog], directories: &[PathBuf]) -> Result<(), BackupError> {
-    let mut seen: BTreeMap<&str, usize> = BTreeMap::new();
-    for log in logs {
-        if let Some(other) = seen.insert(&log.name, log.root) {
-            return Err(BackupError::Refused(format!(
-                "{} lies in {} and in {}: a start of the node sets one of them aside",
+/// Repeats `attempt` until it succeeds or `patience` has passed.
+pub(super) fn with_retries<T>(
+    env: &Env,
+    patience: Duration,
+    mut attempt: impl FnMut() -> Result<T, AttemptError>,
+) -> Result<T, BackupError> {
+    let deadline = env.clock.monotonic().saturating_add(patience);
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        match attempt() {
+            Ok(found) => return Ok(found),
+            Err(AttemptError::Fatal(error)) => return Err(error),
+            Err(AttemptError::Retry { log, reason }) if env.clock.monotonic() > deadline => {
+                return Err(BackupError::NoConsistentCut { log, reason, attempts });
+            }
+            Err(AttemptError::Retry { .. }) => {}
+        }
+    }
+}
+
+/// What the attempts of one backup share.
+#[derive(Debug)]
+pub(super) struct Finder<'a> {
+    env: &'a Env,
+    roots: &'a Roots,
+    /// Logs that may be compacted. They are pinned in preference to others.
+    pub compacted: HashSet<String>,
+    /// Logs that rolled during an attempt. The next one surveys them last and pins them first,
+    /// which leaves the cleaner the least time.
+    rolling: HashSet<String>,
+}
+
+impl<'a> Finder<'a> {
+    pub fn new(env: &'a Env, roots: &'a Roots) -> Self {
+        Self { env, roots, compacted: HashSet::new(), rolling: HashSet::new() }
+    }
+
+    /// One attempt. Blocks.
+    pub fn find(&mut self, pins: &mut Pins) -> Result<Moment, AttemptError> {
+        let clock_offset = self.clock_offset_ms();
+        let survey = Survey::take(self.env, self.roots, &self.rolling)?;
+        let at = self.env.clock.wall();
+        // Batches can be stamped `at` until that millisecond ends.
+        while self.env.clock.wall() == at {
+            give_way();
+        }
+        let logs = self.pin(&survey, pins)?;
+        if self.clock_offset_ms().abs_diff(clock_offset) > CLOCK_STEP_MS_MAX {
+            return Err(AttemptError::retry("the system clock", "it was stepped"));
+        }
+        self.cut(&survey, logs, at)
+    }
+
+    fn clock_offset_ms(&self) -> i64 {
+        let monotonic = i64::try_from(self.env.clock.monotonic().as_millis()).unwrap_or(0);
+        self.env.clock.wall().get() - monotonic
+    }
+
+    /// Transaction logs come last, so that they know the producer of every batch in the others.
+    fn pin(&mut self, survey: &Survey, pins: &mut Pins) -> Result<Vec<PinnedLog>, AttemptError> {
+        let files = self.env.files.as_ref();
+        let mut names = survey::partitions(files, self.roots)?;
+        names.sort_by_cached_key(|(_, name)| {
+            (role(name) == Role::Transactions, !self.rolling.contains(name))
+        });
+        let needed = |name: &str| match self.compacted.contains(name) {
+            true => survey.get(name).map_or(1, |log| log.segments.len() + 1),
+            false => 1,
+        };
+        let mut reserved: usize = names.iter().map(|(_, name)| needed(name)).sum();
+        let mut logs = Vec::with_capacity(names.len());
+        for (root, name) in names {
+            reserved -= needed(&name);
+            let reserved = if self.compacted.contains(&name) { 0 } else { reserved };
+            let path = self.roots.paths[root].join(&name);
+            logs.extend(PinnedLog::open(files, (root, &path), pins, reserved)?);
+        }
+        logs.sort_by(|a, b| (a.root, &a.name).cmp(&(b.root, &b.name)));
+        let has_rolled =
+            |log: &&PinnedLog| survey.get(&log.name).is_some_and(|s| s.has_rolled(log));
+        self.rolling.extend(logs.iter().filter(has_rolled).map(|log| log.name.clone()));
+        self.refuse_duplicates(&logs)?;
+        Ok(logs)
+    }
+
+    /// A log that moves between log directories can be seen in both.
+    fn refuse_duplicates(&self, logs: &[PinnedLog]) -> Result<(), AttemptError> {
+        let mut roots: BTreeMap<&str, usize> = BTreeMap::new();
+        for log in logs {
+            let Some(other) = roots.insert(&log.name, log.root) else { continue };
+            let paths = [other, log.root].map(|root| self.roots.paths[root].join(&log.name));
+            if paths.iter().any(|path| matches!(self.env.files.stat(path), Ok(None))) {
+                return Err(AttemptError::retry(&log.name, "it was moved"));
+            }
+            return Err(AttemptError::Fatal(BackupError::Refused(format!(
+                "{} is in both {} and {}: start the node once, which sets one of them aside",
                 log.name,
-                directories[other].display(),
-                directories[log.root].display()
-            )));
+                self.roots.paths[other].display(),
+                self.roots.paths[log.root].display()
+            ))));
         }
+        Ok(())
     }
-    Ok(())
-}
 
-fn partitions(files: &dyn FileSystem, directory: &Path) -> io::Result<BTreeSet<String>> {
-    let names = files.list(directory)?.into_iter().map(|entry| entry.name);
-    Ok(names
-        .filter(|name| matches!(DirectoryName::parse(name), DirectoryName::Partition(_)))
-        .collect())
-}
-
-/// Names of the segments, sorted; `None` if the directory is gone.
-fn segments(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<Vec<String>>> {
-    let entries = match files.list(directory) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    let is_segment =
-        |name: &String| name.strip_suffix(".log").is_some_and(|stem| stem.parse::<u64>().is_ok());
-    let mut names: Vec<String> =
-        entries.into_iter().map(|entry| entry.name).filter(is_segment).collect();
-    names.sort();
-    Ok(Some(names))
+    fn cut(
+        &self,
+        survey: &Survey,
+        mut logs: Vec<PinnedLog>,
+        at: Timestamp,
+    ) -> Result<Moment, AttemptError> {
+        let window = at..=self.env.clock.wall();
+        let read =
+            |log: &PinnedLog| Tail::read(log, survey, &window, self.compacted.contains(&log.name));
+        let tails: Vec<Tail> = logs.iter().map(read).collect::<Result<_, _>>()?;
+        let coordinators = CoordinatorState::read(&logs, &tails)?;
+        for (log, tail) in logs.iter_mut().zip(tails) {
+            let unknown = coordinators.first_unknown_batch(log, &tail)?;
+            tail.cut(log, unknown)?;
+        }
+        let pinned: HashSet<&String> = logs.iter().map(|log| &log.name).collect();
+        let vanished = survey.names.iter().filter(|name| !pinned.contains(name)).cloned().collect();
+        Ok(Moment { at, logs, vanished })
+    }
 }

@@ -1,27 +1,29 @@
 //! Which files make the archive, and how much of each.
 //!
-//! Indexes, lists of aborted transactions, recovery points and high watermarks are left out: a broker makes them again from
-//! the logs when it starts on what was restored.
+//! Indexes, transaction indexes, recovery points and high watermarks are left out: a broker
+//! rebuilds them from the logs when it starts on the restored directory.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::BackupError;
+use super::capture::Capture;
 use super::manifest::Manifest;
-use super::moment::{OpenLog, OpenSegment};
+use super::moment::{PinnedLog, segment_base, topic_id_in};
 use super::resume::Resume;
 use super::roots::Roots;
-use crate::env::{Env, File, FileSystem, OpenMode};
-use crate::metadata::Image;
-use crate::metadata::journal;
-use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, MetaProperties};
+use crate::env::{File, FileSystem, OpenMode, PinnedFile, Pins};
+use crate::log::format::partition_metadata;
+use crate::log::moving::PARTITION_METADATA;
+use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
+use crate::types::{Offset, TopicId};
 
-/// Bytes in front of the end of a segment by which it is known again.
+/// Bytes before the end of a segment by which it is recognized.
 const TAIL_BYTES: u64 = 4096;
 
-/// How often the files of the metadata log may change while they are opened.
-const LISTINGS_MAX: usize = 100;
+/// The names that a segment can have: its own, the cleaner's, and the one before its deletion.
+const SEGMENT_SUFFIXES: [&str; 3] = ["", ".swap", ".deleted"];
 
 /// One file of the archive to be.
 #[derive(Clone, Debug)]
@@ -36,12 +38,25 @@ pub(super) struct Source {
 /// Where its bytes come from.
 #[derive(Clone, Debug)]
 pub(super) enum From {
-    /// The first bytes of a file that only grows. It is open, unless the backup was interrupted since.
-    Prefix { bytes: u64, tail_crc: u32, file: Option<Arc<dyn File>> },
-    /// The whole of a small file when its turn comes, if it is still there: a broker makes it again.
-    Whole,
-    /// Known since the moment.
+    Prefix(Prefix),
+    /// The whole of a small file when its turn comes, if it is still there and its directory still
+    /// belongs to this topic: a broker rebuilds it otherwise.
+    Whole(Option<TopicId>),
+    /// Known since the cut.
     Held(Vec<u8>),
+}
+
+/// The first bytes of a file that only grows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Prefix {
+    pub bytes: u64,
+    pub tail_crc: u32,
+    /// `None` if it is not pinned, and is opened by name when its turn comes.
+    pub file: Option<Arc<dyn File>>,
+    /// Only retention deletes it, and then the log may start after it.
+    pub may_expire: bool,
+    /// The segment must reach this offset.
+    pub synced: Offset,
 }
 
 /// What is read now.
@@ -59,62 +74,52 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// For logs of one moment. Metadata comes from after it, so that it knows all of their topics.
-    pub fn new(env: &Env, roots: &Roots, logs: Vec<OpenLog>) -> Result<Self, BackupError> {
-        let (files, taken) = (env.files.as_ref(), env.clock.wall());
-        let mut sources = metadata(files, roots)?;
-        let image = image(files, roots)?;
-        roots.refuse_missing(&image)?;
-        for (root, directory) in roots.paths.iter().enumerate() {
-            sources.extend(log_starts(files, root, directory)?);
+    pub fn new(roots: &Roots, capture: &Capture) -> Result<Self, BackupError> {
+        let mut sources = metadata(roots, capture)?;
+        for (root, bytes) in capture.log_starts.iter().enumerate() {
+            let path = Checkpoint::LogStart.file_name().to_owned();
+            sources.extend(bytes.clone().map(|held| Source { root, path, from: From::Held(held) }));
         }
-        let mut partitions = 0;
-        for log in logs.into_iter().filter(|log| is_known(&image, &log.name)) {
-            partitions += 1;
-            sources.extend(of_log(files, &roots.paths[log.root], log)?);
+        for log in &capture.logs {
+            let path = roots.paths[log.root].join(&log.name);
+            sources.extend(small_files(log));
+            sources.extend(segments(log, capture).map_err(BackupError::at(&path))?);
         }
         // The last files: without them nobody takes the directories for whole ones.
         for (root, identity) in roots.identities.iter().enumerate() {
-            let from = From::Held(identity.encode(taken));
+            let from = From::Held(identity.encode(capture.at));
             sources.push(Source { root, path: MetaProperties::FILE_NAME.to_owned(), from });
         }
         let identity = roots.identity();
         let manifest = Manifest {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node_id.get(),
-            taken,
+            taken: capture.at,
             directories: roots.paths.len(),
-            partitions,
+            partitions: capture.logs.len() as u64,
             cleaned: None,
+            problems: problems(capture),
             members: Vec::new(),
         };
         Ok(Self { sources, manifest })
     }
 
-    /// Goes on with a plan: the files that are not in the archive yet must be those that were planned.
-    pub fn again(
-        files: &dyn FileSystem,
-        roots: &Roots,
-        resume: &Resume,
-    ) -> Result<Self, BackupError> {
+    /// Resumes a plan, and pins the files that are not in the archive yet.
+    pub fn again(roots: &Roots, resume: &mut Resume) -> Result<Self, BackupError> {
         if resume.manifest.directories != roots.paths.len() {
             return Err(BackupError::Refused(format!(
                 "the interrupted backup is of {} log directories: name them as before, or --restart begins again",
                 resume.manifest.directories
             )));
         }
-        let mut sources = resume.sources.clone();
+        let mut sources = std::mem::take(&mut resume.sources);
+        let mut pins = Pins::within_limits();
         for source in sources.iter_mut().skip(resume.done.len()) {
-            if let From::Prefix { bytes, tail_crc, file } = &mut source.from {
-                let path = roots.paths[source.root].join(&source.path);
-                let changed = || BackupError::Changed { path: path.display().to_string() };
-                let opened = files.open(&path, OpenMode::ReadOnly).map_err(|_| changed())?;
-                let len = opened.len().map_err(BackupError::at(&path))?;
-                if len < *bytes || tail_crc_of(opened.as_ref(), *bytes).ok() != Some(*tail_crc) {
-                    return Err(changed());
-                }
-                *file = Some(opened);
-            }
+            let From::Prefix(prefix) = &mut source.from else { continue };
+            let path = roots.paths[source.root].join(&source.path);
+            let file = pins.open(&path, 0).ok().filter(PinnedFile::is_pinned);
+            let file = file.filter(|file| prefix.matches(file));
+            prefix.file = file.map(|file| Arc::new(file) as Arc<dyn File>);
         }
         Ok(Self { sources, manifest: resume.manifest.clone() })
     }
@@ -122,151 +127,157 @@ impl Plan {
     /// How much is known to be copied.
     pub fn bytes(&self) -> u64 {
         let bytes = |source: &Source| match &source.from {
-            From::Prefix { bytes, .. } => *bytes,
+            From::Prefix(prefix) => prefix.bytes,
             From::Held(held) => held.len() as u64,
-            From::Whole => 0,
+            From::Whole(_) => 0,
         };
         self.sources.iter().map(bytes).sum()
     }
 }
 
 impl Source {
-    /// `None` for a small file that is gone.
+    /// `None` for a small file that is gone, and for a segment that retention has deleted.
     pub fn open(
         &self,
         files: &dyn FileSystem,
         roots: &Roots,
     ) -> Result<Option<Opened>, BackupError> {
         let path = roots.paths[self.root].join(&self.path);
-        match &self.from {
-            From::Prefix { bytes, file: Some(file), .. } => {
-                Ok(Some(Opened::Prefix(Arc::clone(file), *bytes)))
-            }
-            From::Prefix { bytes, file: None, .. } => {
-                let file = files.open(&path, OpenMode::ReadOnly).map_err(BackupError::at(&path))?;
-                Ok(Some(Opened::Prefix(file, *bytes)))
-            }
-            From::Whole => {
-                let bytes = files.read(&path).map_err(BackupError::at(&path))?;
-                Ok(bytes.map(Opened::Bytes))
-            }
+        let opened = match &self.from {
             From::Held(bytes) => Ok(Some(Opened::Bytes(bytes.clone()))),
-        }
+            From::Whole(topic_id) => read_small_file(files, &path, *topic_id),
+            From::Prefix(prefix) => match prefix.open(files, &path) {
+                Ok(Some(file)) => Ok(Some(Opened::Prefix(file, prefix.bytes))),
+                Ok(None) if prefix.may_expire && has_expired(files, &path) => Ok(None),
+                Ok(None) => return Err(BackupError::Changed { path: path.display().to_string() }),
+                Err(error) => Err(error),
+            },
+        };
+        opened.map_err(BackupError::at(&path))
     }
+
+    /// The partition directory and the base offset, if it is a segment of a partition.
+    pub fn segment(&self) -> Option<(&str, Offset)> {
+        let (directory, name) = self.path.split_once('/')?;
+        (directory != METADATA_DIRECTORY).then_some((directory, segment_base(name)?))
+    }
+}
+
+impl Prefix {
+    fn of(file: &Arc<PinnedFile>, bytes: u64) -> io::Result<Self> {
+        let tail_crc = match tail_crc_of(file.as_ref(), bytes) {
+            // Not pinned, and deleted already: that is handled when its turn comes.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            crc => crc?,
+        };
+        let file = file.is_pinned().then(|| Arc::clone(file) as Arc<dyn File>);
+        Ok(Self { bytes, tail_crc, file, ..Self::default() })
+    }
+
+    fn open(&self, files: &dyn FileSystem, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+        if self.file.is_some() {
+            return Ok(self.file.clone());
+        }
+        for suffix in SEGMENT_SUFFIXES {
+            match files.open(&super::with_suffix(path, suffix), OpenMode::ReadOnly) {
+                Ok(file) if self.matches(file.as_ref()) => return Ok(Some(file)),
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    fn matches(&self, file: &dyn File) -> bool {
+        tail_crc_of(file, self.bytes).is_ok_and(|crc| crc == self.tail_crc)
+    }
+}
+
+/// Whether the log now starts after this segment.
+fn has_expired(files: &dyn FileSystem, segment: &Path) -> bool {
+    let base = segment.file_name().and_then(|name| segment_base(name.to_str()?));
+    let entries = segment.parent().and_then(|directory| files.list(directory).ok());
+    let first = entries.iter().flatten().filter_map(|entry| segment_base(&entry.name)).min();
+    first > base
+}
+
+fn read_small_file(
+    files: &dyn FileSystem,
+    path: &Path,
+    topic_id: Option<TopicId>,
+) -> io::Result<Option<Opened>> {
+    let bytes = files.read(path)?;
+    if let (Some(directory), Some(_)) = (path.parent(), topic_id)
+        && topic_id_in(files, directory)? != topic_id
+    {
+        return Ok(None);
+    }
+    Ok(bytes.map(Opened::Bytes))
 }
 
 /// The metadata log with its snapshots.
-fn metadata(files: &dyn FileSystem, roots: &Roots) -> Result<Vec<Source>, BackupError> {
-    let (root, path) = (roots.metadata, roots.metadata_path());
-    for _ in 0..LISTINGS_MAX {
-        let names = metadata_files(files, &path)?;
-        let opened: io::Result<Vec<Source>> =
-            names.iter().map(|name| metadata_source(files, root, &path, name)).collect();
-        match opened {
-            // A snapshot and the segment behind it belong together.
-            Ok(sources) if metadata_files(files, &path)? == names => {
-                let state = format!("{METADATA_DIRECTORY}/quorum-state");
-                return Ok(
-                    [sources, vec![Source { root, path: state, from: From::Whole }]].concat()
-                );
-            }
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(BackupError::at(&path)(error)),
+fn metadata(roots: &Roots, capture: &Capture) -> Result<Vec<Source>, BackupError> {
+    let (root, directory) = (roots.metadata, roots.metadata_path());
+    let source =
+        |name: &str, from| Source { root, path: format!("{METADATA_DIRECTORY}/{name}"), from };
+    let mut sources = Vec::new();
+    for file in &capture.metadata {
+        let prefix = Prefix::of(&file.file, file.bytes).map_err(BackupError::at(&directory))?;
+        sources.push(source(&file.name, From::Prefix(prefix)));
+    }
+    sources.push(source("quorum-state", From::Whole(None)));
+    Ok(sources)
+}
+
+fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
+    let newest = log.segments.last().map_or(-1, |segment| segment.base.get());
+    // Producer state from after the cut would be discarded.
+    let is_wanted = move |name: &&String| {
+        let offset = name.strip_suffix(".snapshot").and_then(|stem| stem.parse::<i64>().ok());
+        offset.is_none_or(|offset| offset <= newest)
+    };
+    log.small_files.iter().filter(is_wanted).map(|name| {
+        let from = match log.topic_id {
+            Some(id) if name == PARTITION_METADATA => From::Held(partition_metadata::encode(id)),
+            topic_id => From::Whole(topic_id),
+        };
+        Source { root: log.root, path: format!("{}/{name}", log.name), from }
+    })
+}
+
+/// The newest first, so that one that expires before its turn leaves no gap.
+fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
+    let mut sources = Vec::with_capacity(log.segments.len());
+    for segment in log.segments.iter().rev() {
+        let mut prefix = Prefix::of(&segment.file, segment.bytes)?;
+        if sources.is_empty() {
+            prefix.synced = capture.synced.get(&log.name).copied().unwrap_or(Offset::ZERO);
+        } else {
+            prefix.may_expire = !capture.compacted.contains(&log.name);
+        }
+        let path = format!("{}/{:020}.log", log.name, segment.base.get());
+        sources.push(Source { root: log.root, path, from: From::Prefix(prefix) });
+    }
+    Ok(sources)
+}
+
+/// What is known to be wrong before anything is copied.
+fn problems(capture: &Capture) -> Vec<String> {
+    let missing = capture.missing.iter();
+    let mut problems: Vec<String> =
+        missing.map(|name| format!("{name}: the partition directory is missing")).collect();
+    for log in &capture.logs {
+        let name = &log.name;
+        let lost = log.lost_segments.iter().map(|base| base.get());
+        problems.extend(lost.map(|base| format!("{name}/{base:020}.log: the segment is missing")));
+        if let (true, Some(synced)) = (log.segments.is_empty(), capture.synced.get(name)) {
+            problems.push(format!("{name}: no segment is left, but it was synced up to {synced}"));
         }
     }
-    Err(BackupError::Refused(format!("the files of {} change all the time", path.display())))
+    problems
 }
 
-fn metadata_files(files: &dyn FileSystem, path: &Path) -> Result<Vec<String>, BackupError> {
-    let entries = files.list(path).map_err(BackupError::at(path))?;
-    let wanted = |name: &String| {
-        name.ends_with(".log") || name.ends_with(".checkpoint") || name == "partition.metadata"
-    };
-    let mut names: Vec<String> =
-        entries.into_iter().map(|entry| entry.name).filter(wanted).collect();
-    names.sort();
-    Ok(names)
-}
-
-fn metadata_source(
-    files: &dyn FileSystem,
-    root: usize,
-    path: &Path,
-    name: &str,
-) -> io::Result<Source> {
-    let file = files.open(&path.join(name), OpenMode::ReadOnly)?;
-    let segment = OpenSegment { name: name.to_owned(), bytes: file.len()?, file };
-    prefix(root, METADATA_DIRECTORY, segment)
-}
-
-/// What the metadata says now, which is at or after what is archived of it.
-fn image(files: &dyn FileSystem, roots: &Roots) -> Result<Image, BackupError> {
-    let loaded = journal::load(files, &roots.metadata_path(), &roots.identity().cluster_id);
-    let loaded = loaded.map_err(|error| BackupError::Refused(error.to_string()))?;
-    Ok(loaded.image)
-}
-
-/// A topic that was deleted after the moment is none that the restored metadata knows.
-fn is_known(image: &Image, directory: &str) -> bool {
-    match DirectoryName::parse(directory) {
-        DirectoryName::Partition(partition) => image.topic(partition.topic.as_str()).is_some(),
-        _ => false,
-    }
-}
-
-/// Deleted records come back without it.
-fn log_starts(
-    files: &dyn FileSystem,
-    root: usize,
-    directory: &Path,
-) -> Result<Option<Source>, BackupError> {
-    let name = Checkpoint::LogStart.file_name();
-    let path = directory.join(name);
-    let bytes = files.read(&path).map_err(BackupError::at(&path))?;
-    Ok(bytes.map(|bytes| Source { root, path: name.to_owned(), from: From::Held(bytes) }))
-}
-
-/// Small files first: they may be gone soon, and are made again.
-fn of_log(
-    files: &dyn FileSystem,
-    directory: &Path,
-    log: OpenLog,
-) -> Result<Vec<Source>, BackupError> {
-    let path = directory.join(&log.name);
-    let newest = log.segments.last().map(|segment| segment.name.clone()).unwrap_or_default();
-    let newest = newest.trim_end_matches(".log").to_owned();
-    let entries = match files.list(&path) {
-        // It was moved or deleted since. Its segments are open.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        entries => entries.map_err(BackupError::at(&path))?,
-    };
-    let is_small = |name: &String| match name.strip_suffix(".snapshot") {
-        // State of producers that goes beyond the moment would be thrown away.
-        Some(stem) => stem <= newest.as_str(),
-        None => name == "leader-epoch-checkpoint" || name == "partition.metadata",
-    };
-    let mut small: Vec<String> =
-        entries.into_iter().map(|entry| entry.name).filter(is_small).collect();
-    small.sort();
-    let small = small.into_iter().map(|name| format!("{}/{name}", log.name)).map(|path| Source {
-        root: log.root,
-        path,
-        from: From::Whole,
-    });
-    let segments = log.segments.into_iter().map(|segment| prefix(log.root, &log.name, segment));
-    let segments: io::Result<Vec<Source>> = segments.collect();
-    let segments = segments.map_err(BackupError::at(&path))?;
-    Ok(small.chain(segments).collect())
-}
-
-fn prefix(root: usize, directory: &str, segment: OpenSegment) -> io::Result<Source> {
-    let tail_crc = tail_crc_of(segment.file.as_ref(), segment.bytes)?;
-    let from = From::Prefix { bytes: segment.bytes, tail_crc, file: Some(segment.file) };
-    Ok(Source { root, path: format!("{directory}/{}", segment.name), from })
-}
-
-/// Batches say their offsets, so no other content of a segment has the same bytes at the same place.
+/// Batches hold their offsets, so no other version of a segment has the same bytes at the same place.
 fn tail_crc_of(file: &dyn File, bytes: u64) -> io::Result<u32> {
     let len = bytes.min(TAIL_BYTES);
     let mut tail = vec![0; usize::try_from(len).unwrap_or_default()];

@@ -12,12 +12,14 @@ use clap::Args;
 use serde_json::json;
 use zstd::stream::read::Decoder;
 
-use super::CHUNK_BYTES;
 use super::manifest::{self, Manifest, Member};
+use super::members::next_member;
 use super::progress::Shown;
 use super::rewind::{Point, RewindError, Rewound, rewind};
+use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_of_problems, with_suffix};
 use crate::cli::CommandError;
 use crate::cli::moment::{moment, written};
+use crate::cli::table::printable;
 use crate::env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
 use crate::storage::MetaProperties;
 use crate::types::Timestamp;
@@ -30,6 +32,12 @@ const HEAD_BYTES: usize = 64 * 1024;
 
 /// A manifest above this would be of some ten million files.
 const HELD_BYTES_MAX: u64 = 1 << 30;
+
+/// A `meta.properties` has a few lines.
+const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
+
+/// The directory that mkfs leaves on a new volume.
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Which archive, and where to.
 #[derive(Clone, Debug, Args)]
@@ -94,22 +102,19 @@ pub(in crate::cli) fn run(
     arguments: &RestoreArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    if arguments.archive == Path::new(STANDARD_STREAM) {
+        let text = "an archive is not read from standard input: save it to a file, and name that";
+        return Err(CommandError::Usage(text.to_owned()));
+    }
     let env = Env::system();
     let (manifest, rewound) = restore(env.files.as_ref(), arguments)
         .map_err(|error| CommandError::Failed(error.to_string()))?;
-    let bytes = manifest.members.iter().map(|member| member.bytes).sum::<u64>();
+    warn_of_problems(&manifest);
     let places: Vec<String> =
         arguments.data_dir.iter().map(|path| path.display().to_string()).collect();
     let place =
         if arguments.check { arguments.archive.display().to_string() } else { places.join(", ") };
-    writeln!(
-        out,
-        "{place}: {} partitions, {} files, {bytes} bytes, as of {}, node.id={}",
-        manifest.partitions,
-        manifest.members.len(),
-        written(manifest.taken),
-        manifest.node_id
-    )?;
+    writeln!(out, "{place}: {}, node.id={}", summary(&manifest), manifest.node_id)?;
     match (arguments.at, rewound) {
         (Some(at), Some(rewound)) => say_rewound(at, &rewound, out).map_err(CommandError::from),
         _ => Ok(()),
@@ -190,7 +195,7 @@ fn count_of_directories(manifest: &Manifest, roots: &[PathBuf]) -> RestoreError 
 }
 
 fn damaged(archive: &Path, reason: String) -> RestoreError {
-    RestoreError::Damaged { path: archive.to_owned(), reason }
+    RestoreError::Damaged { path: archive.to_owned(), reason: printable(&reason).into_owned() }
 }
 
 /// Takes an empty directory, or the one that was begun with this archive.
@@ -210,7 +215,12 @@ fn claim(
             "{} holds the unfinished restore of another archive: remove it, or choose an empty directory",
             directory.display()
         ))),
-        None if files.list(directory).map_err(failed())?.is_empty() => {
+        None if files
+            .list(directory)
+            .map_err(failed())?
+            .iter()
+            .all(|e| e.name == LOST_AND_FOUND) =>
+        {
             write_atomically(files, &path, &mark).map_err(failed())
         }
         None => Err(RestoreError::Refused(format!(
@@ -250,9 +260,8 @@ fn unpack(
     let decoder = Decoder::with_buffer(reader).map_err(broken)?;
     let mut tar = tar::Archive::new(decoder);
     let mut unpacked = Unpacked::default();
-    for entry in tar.entries().map_err(broken)? {
-        let mut entry = entry.map_err(broken)?;
-        let path = entry.path().map_err(broken)?.into_owned();
+    let mut entries = tar.entries().map_err(broken)?.raw(true);
+    while let Some((path, mut entry)) = next_member(&mut entries).map_err(broken)? {
         if unpacked.manifest.is_some() {
             return Err(damaged(archive, format!("{} does not belong there", path.display())));
         }
@@ -302,7 +311,8 @@ fn member(
     let is_identity = place.inside == Path::new(MetaProperties::FILE_NAME);
     if name == manifest::FILE_NAME || is_identity {
         let mut held = Vec::new();
-        entry.take(HELD_BYTES_MAX).read_to_end(&mut held).map_err(broken)?;
+        let bytes_max = if is_identity { IDENTITY_BYTES_MAX } else { HELD_BYTES_MAX };
+        entry.take(bytes_max).read_to_end(&mut held).map_err(broken)?;
         if !is_identity {
             unpacked.manifest = Some(held);
             return Ok(());
@@ -383,9 +393,7 @@ impl Sink {
 }
 
 fn temporary(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".tmp");
-    name.into()
+    with_suffix(path, ".tmp")
 }
 
 /// The manifest, if the archive holds just what it says.
@@ -433,7 +441,7 @@ fn sweep(
 }
 
 fn directories(files: &dyn FileSystem, root: &Path) -> io::Result<Vec<String>> {
-    let entries = files.list(root)?.into_iter();
+    let entries = files.list(root)?.into_iter().filter(|entry| entry.name != LOST_AND_FOUND);
     Ok(entries.filter(|e| e.kind == EntryKind::Directory).map(|entry| entry.name).collect())
 }
 

@@ -1,10 +1,15 @@
 //! `ARCHIVE.progress` beside `ARCHIVE.partial`: what the archive is to hold, and how far that has come.
 //!
-//! Lines of JSON. The first is the plan: `version` 2, the manifest without its members, `sources`: an array of
-//! `[root, path, "prefix", bytes, CRC-32C of the last 4096 of them]`, `[root, path, "whole"]` or `[root, path, "held", base64]`,
-//! where `root` says which log directory. Each line after
-//! it: `archive`, the synced length, and `members`, those that were added since the line before. A line that is not whole is
-//! none.
+//! Lines of JSON. The first is the plan: `version` 3, the manifest without its members, and
+//! `sources`, an array of one of these each, where `root` says which log directory:
+//!
+//! - `[root, path, "prefix", bytes, CRC-32C of the last 4096 of them, may expire, synced offset]`
+//! - `[root, path, "whole", topic id or null]`
+//! - `[root, path, "held", base64]`
+//!
+//! Each line after it has `archive`, the synced length, and the `members` and `problems` that were
+//! added since the line before. An incomplete line is ignored. Version 2 lacks `problems`, the topic
+//! id and the last two fields of a prefix.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,12 +19,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::manifest::{Manifest, Member};
-use super::plan::{From, Plan, Source};
-use super::sync_parent;
-use crate::env::{File, FileSystem, OpenMode};
+use super::manifest::{Manifest, Member, problems_of_json};
+use super::plan::{From, Plan, Prefix, Source};
+use super::{sync_parent, with_suffix};
+use crate::env::{File, FileSystem, OpenMode, create_private};
+use crate::types::Offset;
 
-const VERSION: u64 = 2;
+const VERSION: u64 = 3;
 
 /// How much is written between two lines.
 pub(super) const SYNC_BYTES: u64 = 64 * 1024 * 1024;
@@ -35,7 +41,9 @@ pub(super) struct Resume {
     /// In it, absent ones included.
     pub done: Vec<Member>,
     recorded: usize,
+    /// Of an interrupted backup.
     pub sources: Vec<Source>,
+    /// With the problems that are recorded.
     pub manifest: Manifest,
 }
 
@@ -46,12 +54,6 @@ pub(super) fn partial(archive: &Path) -> PathBuf {
 
 fn progress(archive: &Path) -> PathBuf {
     with_suffix(archive, ".progress")
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }
 
 impl Resume {
@@ -80,9 +82,9 @@ impl Resume {
             manifest,
         };
         for line in lines {
-            let Some((bytes, members)) = whole(line).and_then(|json| record_of_json(&json)) else {
-                break;
-            };
+            let Some(json) = whole(line) else { break };
+            let Some((bytes, members)) = record_of_json(&json) else { break };
+            resume.manifest.problems.extend(problems_of_json(&json["problems"]));
             resume.archive_bytes = bytes;
             resume.done.extend(members);
             resume.position += line.len() as u64;
@@ -94,6 +96,7 @@ impl Resume {
     /// Writes the plan down before anything else.
     pub fn begin(files: &dyn FileSystem, archive: &Path, plan: &Plan) -> io::Result<Self> {
         let path = progress(archive);
+        create_private(&path)?;
         let file = files.open(&path, OpenMode::CreateOrTruncate)?;
         let mut resume = Self {
             file,
@@ -101,7 +104,7 @@ impl Resume {
             archive_bytes: 0,
             done: Vec::new(),
             recorded: 0,
-            sources: plan.sources.clone(),
+            sources: Vec::new(),
             manifest: plan.manifest.clone(),
         };
         resume.write(&plan_to_json(plan))?;
@@ -109,11 +112,14 @@ impl Resume {
         Ok(resume)
     }
 
-    /// The first `bytes` of the archive hold `members`, the earlier ones included.
-    pub fn record(&mut self, members: &[Member], bytes: u64) -> io::Result<()> {
-        let new: Vec<Value> = members[self.recorded..].iter().map(Member::to_json).collect();
-        self.write(&json!({ "archive": bytes, "members": new }))?;
-        self.recorded = members.len();
+    /// The first `bytes` of the archive hold the members of `manifest`.
+    pub fn record(&mut self, manifest: &Manifest, bytes: u64) -> io::Result<()> {
+        let members = manifest.members[self.recorded..].iter().map(Member::to_json);
+        let members: Vec<Value> = members.collect();
+        let problems = &manifest.problems[self.manifest.problems.len()..];
+        self.write(&json!({ "archive": bytes, "members": members, "problems": problems }))?;
+        self.manifest.problems.extend_from_slice(problems);
+        self.recorded = manifest.members.len();
         Ok(())
     }
 
@@ -137,10 +143,10 @@ impl Resume {
 
 fn plan_to_json(plan: &Plan) -> Value {
     let source = |source: &Source| match &source.from {
-        From::Prefix { bytes, tail_crc, .. } => {
-            json!([source.root, source.path, "prefix", bytes, tail_crc])
+        From::Prefix(Prefix { bytes, tail_crc, may_expire, synced, .. }) => {
+            json!([source.root, source.path, "prefix", bytes, tail_crc, may_expire, synced.get()])
         }
-        From::Whole => json!([source.root, source.path, "whole"]),
+        From::Whole(id) => json!([source.root, source.path, "whole", id.map(|id| id.to_string())]),
         From::Held(held) => json!([source.root, source.path, "held", STANDARD.encode(held)]),
     };
     let manifest = String::from_utf8(plan.manifest.encode()).unwrap_or_default();
@@ -152,7 +158,7 @@ fn plan_to_json(plan: &Plan) -> Value {
 }
 
 fn plan_of_json(json: &Value) -> Option<(Vec<Source>, Manifest)> {
-    if json["version"] != VERSION {
+    if !matches!(json["version"].as_u64(), Some(2..=VERSION)) {
         return None;
     }
     let manifest = Manifest::decode(json["manifest"].as_str()?.as_bytes()).ok()?;
@@ -165,12 +171,14 @@ fn source_of_json(json: &Value) -> Option<Source> {
     let root = usize::try_from(fields.first()?.as_u64()?).ok()?;
     let path = fields.get(1)?.as_str()?.to_owned();
     let from = match (fields.get(2)?.as_str()?, &fields[3..]) {
-        ("prefix", [bytes, crc]) => From::Prefix {
+        ("prefix", [bytes, crc, more @ ..]) => From::Prefix(Prefix {
             bytes: bytes.as_u64()?,
             tail_crc: u32::try_from(crc.as_u64()?).ok()?,
             file: None,
-        },
-        ("whole", []) => From::Whole,
+            may_expire: more.first().and_then(Value::as_bool).unwrap_or(false),
+            synced: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
+        }),
+        ("whole", more) => From::Whole(more.first().and_then(|id| id.as_str()?.parse().ok())),
         ("held", [held]) => From::Held(STANDARD.decode(held.as_str()?).ok()?),
         _ => return None,
     };
@@ -180,4 +188,33 @@ fn source_of_json(json: &Value) -> Option<Source> {
 fn record_of_json(json: &Value) -> Option<(u64, Vec<Member>)> {
     let members = json["members"].as_array()?.iter().map(Member::of_json).collect::<Option<_>>()?;
     Some((json["archive"].as_u64()?, members))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MANIFEST: &str = r#"{"format":"highwater-backup","version":2,"clusterId":"c","nodeId":1,
+        "taken":5,"directories":1,"partitions":1,"cleaned":null,"members":[]}"#;
+
+    fn read_and_written(version: u64, sources: &str) -> Value {
+        let sources: Value = serde_json::from_str(sources).unwrap();
+        let json = json!({ "version": version, "manifest": MANIFEST, "sources": sources });
+        let (sources, manifest) = plan_of_json(&json).unwrap();
+        plan_to_json(&Plan { sources, manifest })["sources"].clone()
+    }
+
+    #[test]
+    fn plans_of_both_versions_are_read() {
+        let old = r#"[[0,"t-0/0.log","prefix",70,9],[0,"t-0/e","whole"],[0,"m","held","AAE="]]"#;
+        let expected = json!([
+            [0, "t-0/0.log", "prefix", 70, 9, false, 0],
+            [0, "t-0/e", "whole", null],
+            [0, "m", "held", "AAE="]
+        ]);
+        assert_eq!(read_and_written(2, old), expected);
+        let new =
+            r#"[[1,"t-0/0.log","prefix",70,9,true,12],[0,"e","whole","AAAAAAAAAAAAAAAAAAAAZg"]]"#;
+        assert_eq!(read_and_written(3, new).to_string(), new);
+    }
 }

@@ -1,138 +1,343 @@
+//! The two passes over real files, with the broker's appends placed before, between and after them.
+
+#![allow(clippy::disallowed_methods, reason = "real files")]
+
+use std::fs;
+use std::io::Write;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use tempfile::TempDir;
 
 use super::*;
+use crate::coordinator::transactions::{
+    Transaction, TransactionRecord, TransactionState, ValueFormat, encode,
+};
+use crate::env::{Clock, File, ManualClock, Random, SeededRandom};
+use crate::log::batch::set_offset_and_epoch;
+use crate::log::build_marker;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
-use crate::types::{ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{
+    LeaderEpoch, Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
+    TransactionVersion,
+};
 
-/// A file that grows while it is looked at: one length for each time it is asked, then always the last.
-#[derive(Debug)]
-struct Growing {
-    name: &'static str,
-    content: Vec<u8>,
-    lengths: Mutex<Vec<usize>>,
-    asked: Arc<Mutex<Vec<&'static str>>>,
-}
-
-impl File for Growing {
-    fn len(&self) -> io::Result<u64> {
-        self.asked.lock().push(self.name);
-        let mut lengths = self.lengths.lock();
-        let len = if lengths.len() > 1 { lengths.remove(0) } else { lengths[0] };
-        Ok(len as u64)
-    }
-
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let rest = self.content.get(position as usize..).unwrap_or_default();
-        let len = rest.len().min(buffer.len());
-        buffer[..len].copy_from_slice(&rest[..len]);
-        Ok(len)
-    }
-
-    fn read_resident_at(&self, _: &mut [u8], _: u64) -> io::Result<Option<usize>> {
-        Ok(None)
-    }
-
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        panic!("a backup only reads")
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        panic!("a backup only reads")
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        panic!("a backup only reads")
-    }
-
-    fn set_modified(&self, _: Timestamp) -> io::Result<()> {
-        panic!("a backup only reads")
-    }
-
-    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
-        panic!("a backup only reads")
-    }
-}
-
-fn batch(transactional: bool) -> Vec<u8> {
-    let mut builder = BatchBuilder::new(BatchTemplate {
-        transactional,
-        producer_id: ProducerId::new(7),
-        producer_epoch: ProducerEpoch::new(0),
-        ..BatchTemplate::default()
-    });
-    builder.append(Timestamp::new(1), Some(b"k"), Some(b"v"));
-    builder.build().expect("memory")
-}
-
-/// Logs that grow from one length to the next at each look: whether they belong together, their lengths, and who was asked.
-fn measured(logs: &[(&'static str, Vec<u8>, &[usize])]) -> (bool, Vec<u64>, Vec<&'static str>) {
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let open = |(name, content, lengths): &(&'static str, Vec<u8>, &[usize])| {
-        let (content, lengths) = (content.clone(), Mutex::new(lengths.to_vec()));
-        let file = Arc::new(Growing { name, content, lengths, asked: Arc::clone(&asked) });
-        let segment = OpenSegment { name: "00000000000000000000.log".to_owned(), file, bytes: 0 };
-        OpenLog { root: 0, name: (*name).to_owned(), role: role(name), segments: vec![segment] }
-    };
-    let mut logs: Vec<OpenLog> = logs.iter().map(open).collect();
-    let together = measure(&mut logs).expect("readable");
-    let lengths = logs.iter().map(|log| log.segments[0].bytes).collect();
-    let asked = asked.lock().clone();
-    (together, lengths, asked)
-}
-
-const RECORDS: &str = "orders-0";
+const TOPICS: [&str; 3] = ["a-0", "b-0", "c-0"];
 const GROUPS: &str = "__consumer_offsets-3";
-const TRANSACTIONS: &str = "__transaction_state-1";
 
-#[test]
-fn coordinators_are_looked_at_before_and_after_all_others() {
-    let (together, lengths, asked) = measured(&[
-        (RECORDS, Vec::new(), &[700]),
-        (GROUPS, Vec::new(), &[50]),
-        (TRANSACTIONS, Vec::new(), &[60]),
-    ]);
-    assert!(together);
-    assert_eq!(lengths, [700, 50, 60]);
-    let order = [GROUPS, TRANSACTIONS, RECORDS, GROUPS, TRANSACTIONS];
-    assert_eq!(asked, order);
+/// A log directory that the test writes to as a broker would.
+struct Node {
+    directory: TempDir,
+    clock: Arc<ManualClock>,
+    env: Env,
+    roots: Roots,
+    /// Base of the active segment and log end offset.
+    ends: BTreeMap<String, (i64, i64)>,
+}
+
+impl Node {
+    fn new() -> Self {
+        let directory = TempDir::new().unwrap();
+        let clock = Arc::new(ManualClock::new(Timestamp::new(1000)));
+        let env = Env { clock: clock.clone(), ..Env::system() };
+        let paths = vec![directory.path().to_owned()];
+        let roots = Roots { paths, identities: Vec::new(), metadata: 0 };
+        Self { directory, clock, env, roots, ends: BTreeMap::new() }
+    }
+
+    fn tick(&self) {
+        self.clock.advance_ms(1);
+    }
+
+    fn segment(&self, log: &str, base: i64) -> PathBuf {
+        self.directory.path().join(format!("{log}/{base:020}.log"))
+    }
+
+    fn write(&self, log: &str, base: i64, bytes: &[u8]) {
+        fs::create_dir_all(self.directory.path().join(log)).unwrap();
+        let file = fs::OpenOptions::new().create(true).append(true).open(self.segment(log, base));
+        file.unwrap().write_all(bytes).unwrap();
+    }
+
+    /// Appends a batch of one record; its offset.
+    fn append(&mut self, log: &str, mut batch: Vec<u8>) -> i64 {
+        let (base, end) = self.ends.get(log).copied().unwrap_or_default();
+        set_offset_and_epoch(&mut batch, Offset::new(end), LeaderEpoch::new(0));
+        self.write(log, base, &batch);
+        self.ends.insert(log.to_owned(), (base, end + 1));
+        end
+    }
+
+    fn append_plain(&mut self, log: &str) -> i64 {
+        self.append(log, batch(BatchTemplate::default(), self.clock.wall(), b"k", b"v"))
+    }
+
+    fn roll(&mut self, log: &str) {
+        let Some((base, end)) = self.ends.get_mut(log) else { return };
+        *base = *end;
+        let base = *base;
+        self.write(log, base, &[]);
+    }
+
+    fn survey(&self) -> Survey {
+        Survey::take(&self.env, &self.roots, &HashSet::new()).unwrap()
+    }
+
+    /// The offsets in each log of the cut.
+    fn cut(&self, survey: &Survey, at: Timestamp) -> Result<Cut, AttemptError> {
+        let mut finder = Finder::new(&self.env, &self.roots);
+        finder.compacted.insert("compacted-0".to_owned());
+        let logs = finder.pin(survey, &mut Pins::new(2, 1000))?;
+        let offsets = |log: PinnedLog| {
+            let mut offsets = Vec::new();
+            log.walk(|_, _, batch| offsets.push(batch.last_offset().get())).unwrap();
+            (log.name, offsets)
+        };
+        Ok(finder.cut(survey, logs, at)?.logs.into_iter().map(offsets).collect())
+    }
+}
+
+type Cut = BTreeMap<String, Vec<i64>>;
+
+fn batch(template: BatchTemplate, time: Timestamp, key: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(template);
+    builder.append(time, Some(key), Some(value));
+    builder.build().unwrap()
+}
+
+/// Where the batches of one transaction were appended.
+#[derive(Clone, Debug, Default)]
+struct History {
+    added: BTreeMap<&'static str, i64>,
+    data: BTreeMap<&'static str, i64>,
+    decided: Option<i64>,
+    markers: BTreeMap<&'static str, i64>,
+    completed: Option<i64>,
+}
+
+/// A transactional producer with its coordinator; each step is one append.
+struct Producer {
+    state: Transaction,
+    transactions: Vec<History>,
+}
+
+impl Producer {
+    fn new(id: i64, version: TransactionVersion) -> Self {
+        let state = Transaction {
+            producer: ProducerIdAndEpoch { id: ProducerId::new(id), epoch: ProducerEpoch::new(0) },
+            previous_id: ProducerId::NONE,
+            next_id: ProducerId::NONE,
+            next_epoch: ProducerEpoch::NONE,
+            last_epoch: ProducerEpoch::NONE,
+            timeout_ms: 1000,
+            state: TransactionState::Empty,
+            partitions: Arc::default(),
+            last_update: Timestamp::NONE,
+            start: Timestamp::NONE,
+            version,
+        };
+        Self { state, transactions: vec![History::default()] }
+    }
+
+    fn coordinator(&self) -> String {
+        format!("__transaction_state-{}", self.state.producer.id.get() % 2)
+    }
+
+    fn record(&mut self, node: &mut Node, state: TransactionState) -> i64 {
+        let now = node.clock.wall();
+        (self.state.state, self.state.last_update) = (state, now);
+        let id = self.state.producer.id.to_string().as_str().into();
+        let value = Some((self.state.clone(), ValueFormat::V1));
+        let encoded = encode(&TransactionRecord { id, value });
+        let batch = batch(BatchTemplate::default(), now, &encoded.key, &encoded.value.unwrap());
+        node.append(&self.coordinator(), batch)
+    }
+
+    fn step(&mut self, node: &mut Node, random: &SeededRandom) {
+        let mut history = self.transactions.pop().unwrap();
+        let log = TOPICS[random.next_u64() as usize % TOPICS.len()];
+        let unwritten = history.added.keys().find(|log| !history.data.contains_key(*log)).copied();
+        let unmarked =
+            history.added.keys().find(|log| !history.markers.contains_key(*log)).copied();
+        let ProducerIdAndEpoch { id, epoch } = self.state.producer;
+        match (history.decided, unwritten, unmarked) {
+            (None, Some(log), _) => {
+                let (producer_id, producer_epoch, plain) = (id, epoch, BatchTemplate::default());
+                let template =
+                    BatchTemplate { transactional: true, producer_id, producer_epoch, ..plain };
+                // A producer's own timestamps say nothing.
+                let time = Timestamp::new(random.next_u64() as i64 & 0xffff);
+                history.data.insert(log, node.append(log, batch(template, time, b"k", b"v")));
+            }
+            (None, None, _) if !history.added.contains_key(log) => {
+                if history.added.is_empty() {
+                    self.state.start = node.clock.wall();
+                }
+                let names = history.added.keys().chain([&log]);
+                let partitions = names.filter_map(|name| DirectoryName::parse(name).partition());
+                let mut partitions: Vec<_> = partitions.collect();
+                partitions.sort();
+                self.state.partitions = partitions.into();
+                history.added.insert(log, self.record(node, TransactionState::Ongoing));
+            }
+            (None, None, _) => {
+                let raised = i16::from(self.state.version == TransactionVersion::V2);
+                self.state.producer.epoch = ProducerEpoch::new(epoch.get() + raised);
+                history.decided = Some(self.record(node, TransactionState::PrepareCommit));
+            }
+            (Some(_), _, Some(log)) => {
+                let Transaction { producer, version, .. } = self.state;
+                let outcome = Outcome::Commit;
+                let marker = Marker { producer, outcome, coordinator_epoch: 0, version };
+                let marker = build_marker(&marker, node.clock.wall()).unwrap();
+                history.markers.insert(log, node.append(log, marker));
+            }
+            (Some(_), _, None) => {
+                self.state.partitions = Arc::default();
+                history.completed = Some(self.record(node, TransactionState::CompleteCommit));
+                self.transactions.push(std::mem::take(&mut history));
+            }
+        }
+        self.transactions.push(history);
+    }
+
+    /// Nothing is in the cut without what it depends on.
+    fn assert_consistent(&self, cut: &Cut) {
+        let has = |log: &str, offset: &i64| cut.get(log).is_some_and(|all| all.contains(offset));
+        let knows = |offset: Option<i64>| offset.is_some_and(|at| has(&self.coordinator(), &at));
+        for history in &self.transactions {
+            for (log, offset) in &history.data {
+                assert!(!has(log, offset) || knows(Some(history.added[log])), "it would hang");
+                assert!(has(log, offset) || !knows(history.decided), "committed, but not whole");
+            }
+            for (log, offset) in &history.markers {
+                assert!(!has(log, offset) || knows(history.decided), "a marker without decision");
+                assert!(has(log, offset) || !knows(history.completed), "a marker is lost");
+            }
+        }
+    }
+}
+
+/// Transactions of both versions, plain records with their commits, and rolls.
+struct Load {
+    producers: Vec<Producer>,
+    /// Log, offset of a record, and offset of the commit that points after it.
+    commits: Vec<(&'static str, i64, i64)>,
+    random: SeededRandom,
+    /// The clock ticks once in so many steps.
+    steps_per_tick: u64,
+}
+
+impl Load {
+    fn run(&mut self, node: &mut Node) {
+        for _ in 0..self.random.next_u64() % 40 {
+            let log = TOPICS[self.random.next_u64() as usize % TOPICS.len()];
+            match self.random.next_u64() as usize % 16 {
+                0 => self.commits.push((log, node.append_plain(log), node.append_plain(GROUPS))),
+                1 => node.roll(log),
+                draw => {
+                    let at = draw % self.producers.len();
+                    self.producers[at].step(node, &self.random);
+                }
+            }
+            if self.random.next_u64().is_multiple_of(self.steps_per_tick) {
+                node.tick();
+            }
+        }
+    }
 }
 
 #[test]
-fn a_transaction_log_that_grows_meanwhile_is_no_moment() {
-    let grows = measured(&[(RECORDS, Vec::new(), &[700]), (TRANSACTIONS, Vec::new(), &[60, 61])]);
-    assert!(!grows.0);
+fn a_cut_through_running_transactions_is_consistent_and_has_all_that_was_there_at_its_time() {
+    const SEEDS: u64 = 200;
+    let mut repeated = 0;
+    for seed in 0..SEEDS {
+        println!("seed {seed}");
+        let version =
+            |id| if id % 3 == 2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
+        let mut load = Load {
+            producers: (0..=seed as i64 % 4).map(|id| Producer::new(id, version(id))).collect(),
+            commits: Vec::new(),
+            random: SeededRandom::new(seed),
+            steps_per_tick: 1 + seed % 7,
+        };
+        let mut node = Node::new();
+        load.run(&mut node);
+        let survey = node.survey();
+        load.run(&mut node);
+        let (at, ends) = (node.clock.wall(), node.ends.clone());
+        node.tick();
+        load.run(&mut node);
+        let Ok(cut) = node.cut(&survey, at) else {
+            repeated += 1;
+            continue;
+        };
+        load.producers.iter().for_each(|producer| producer.assert_consistent(&cut));
+        for (log, record, commit) in load.commits {
+            assert!(cut[log].contains(&record) || !cut[GROUPS].contains(&commit));
+        }
+        for (log, (_, end)) in ends {
+            assert!(cut[&log].starts_with(&Vec::from_iter(0..end)), "{log}");
+        }
+    }
+    assert!(repeated < SEEDS / 10, "{repeated} attempts had no result");
 }
 
 #[test]
-fn records_may_grow_and_count_as_they_were_in_between() {
-    let (together, lengths, _) =
-        measured(&[(GROUPS, Vec::new(), &[50]), (RECORDS, Vec::new(), &[700, 900])]);
-    assert!(together);
-    assert_eq!(lengths, [50, 700]);
+fn a_batch_that_is_being_written_at_either_pass_is_whole_or_absent() {
+    let mut node = Node::new();
+    node.append_plain("a-0");
+    let mut second = batch(BatchTemplate::default(), Timestamp::new(1), b"k", &[7; 200]);
+    set_offset_and_epoch(&mut second, Offset::new(1), LeaderEpoch::new(0));
+    node.write("a-0", 0, &second[..100]);
+    let survey = node.survey();
+    node.write("a-0", 0, &[&second[100..], &second[..100]].concat());
+    let mut finder = Finder::new(&node.env, &node.roots);
+    let logs = finder.pin(&survey, &mut Pins::new(1, 0)).unwrap();
+    let moment = finder.cut(&survey, logs, node.clock.wall()).unwrap();
+    let segment = &moment.logs[0].segments[0];
+    assert_eq!(segment.bytes, segment.file.len().unwrap() - 100);
 }
 
 #[test]
-fn plain_commits_may_come_meanwhile_and_are_left_out() {
-    let old = batch(true);
-    let log = [old.clone(), batch(false), batch(false)].concat();
-    let lengths = [old.len(), log.len()];
-    let (together, lengths, _) = measured(&[(GROUPS, log, &lengths)]);
-    assert!(together, "only what is new matters");
-    assert_eq!(lengths, [old.len() as u64]);
+fn compaction_in_favour_of_a_record_after_the_cut_is_no_result() {
+    let mut node = Node::new();
+    node.append_plain(GROUPS);
+    node.roll(GROUPS);
+    let (survey, at) = (node.survey(), node.clock.wall());
+    node.tick();
+    node.append_plain(GROUPS);
+    node.roll(GROUPS);
+    assert_eq!(node.cut(&survey, at).unwrap()[GROUPS], [0]);
+    fs::rename(node.segment(GROUPS, 1), node.segment(GROUPS, 0)).unwrap();
+    assert!(matches!(node.cut(&survey, at), Err(AttemptError::Retry { .. })));
 }
 
 #[test]
-fn commits_of_transactions_that_come_meanwhile_are_no_moment() {
-    let old = batch(false);
-    let log = [old.clone(), batch(false), batch(true)].concat();
-    assert!(!measured(&[(GROUPS, log.clone(), &[old.len(), log.len()])]).0);
+fn a_replacement_of_segments_is_complete_at_each_of_its_renames() {
+    let mut node = Node::new();
+    for _ in 0..3 {
+        node.append_plain("compacted-0");
+        node.roll("compacted-0");
+    }
+    let path =
+        |base, suffix| crate::cli::backup::with_suffix(&node.segment("compacted-0", base), suffix);
+    fs::copy(path(1, ""), path(0, ".cleaned")).unwrap();
+    let offsets = || node.cut(&node.survey(), node.clock.wall()).unwrap().remove("compacted-0");
+    assert_eq!(offsets(), Some(vec![0, 1, 2]));
+    for (base, from, to) in
+        [(0, ".cleaned", ".swap"), (0, "", ".deleted"), (1, "", ".deleted"), (0, ".swap", "")]
+    {
+        fs::rename(path(base, from), path(base, to)).unwrap();
+        assert_eq!(offsets(), Some(vec![1, 2]), "after {base}{from} became {base}{to}");
+    }
 }
 
 #[test]
-fn half_a_batch_may_be_anything() {
-    let log = [batch(false), batch(false)].concat();
-    assert!(!measured(&[(GROUPS, log.clone(), &[log.len() / 2, log.len() - 5])]).0);
-    assert!(!measured(&[(GROUPS, log.clone(), &[log.len() / 2 + 9, log.len()])]).0);
+fn a_broker_whose_clock_is_ahead_is_noticed() {
+    let mut node = Node::new();
+    let (survey, at) = (node.survey(), node.clock.wall());
+    node.append(GROUPS, batch(BatchTemplate::default(), Timestamp::new(9000), b"k", b"v"));
+    let Err(AttemptError::Retry { reason, .. }) = node.cut(&survey, at) else { panic!("a result") };
+    assert!(reason.contains("clock"));
 }

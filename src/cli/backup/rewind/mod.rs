@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use self::coordinators::{Coordinators, Expectations};
 use self::point::{ClockSetBack, End, EndFinder, Knowledge};
 use self::stored_log::StoredLog;
+pub(super) use self::stored_log::each_record;
 use super::manifest::Manifest;
 use super::moment::{Role, role};
 use crate::cli::moment::written;

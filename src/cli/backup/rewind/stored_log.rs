@@ -220,7 +220,10 @@ impl<'a> StoredLog<'a> {
 }
 
 /// Keys and values of the records of a batch that can be read. A marker has none of interest.
-pub(super) fn each_record(batch: &StoredBatch<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) {
+pub(in crate::cli::backup) fn each_record(
+    batch: &StoredBatch<'_>,
+    mut visit: impl FnMut(&[u8], Option<&[u8]>),
+) {
     let Some(header) = batch.header().filter(|header| !header.is_control()) else { return };
     let bytes = &batch.bytes()[HEADER_LEN..];
     let Ok(mut records) = RecordReader::new(&header, bytes, DECOMPRESSED_BYTES_MAX) else { return };

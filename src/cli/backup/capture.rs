@@ -1,0 +1,174 @@
+//! Collects what a backup holds, in an order that is safe while topics are deleted and created.
+//!
+//! 1. Recovery points: whatever they say was synced must be in the logs.
+//! 2. The logs (`moment`), each with its topic id.
+//! 3. Log start offsets: the broker has removed the entry of a deleted topic before it appends to
+//!    a new one of that name, so they are not older than the logs.
+//! 4. The metadata, which knows every topic and producer id in the logs. A log whose topic id it
+//!    does not have any more is left out, together with its log start offset.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::path::Path;
+
+use super::BackupError;
+use super::checkpoints::{CheckpointFile, TopicAges};
+use super::metadata::{self, MetadataFile, PinnedMetadata};
+use super::moment::{AttemptError, Finder, Moment, PinnedLog, Role, role};
+use super::rewind::each_record;
+use super::roots::Roots;
+use crate::coordinator::records::{self, GroupRecord};
+use crate::env::{Env, FileSystem, Pins};
+use crate::metadata::{ConfigResource, Image};
+use crate::storage::{Checkpoint, DirectoryName};
+use crate::types::{Offset, Timestamp, TopicPartition};
+
+/// One consistent state of a node.
+#[derive(Debug)]
+pub(super) struct Capture {
+    pub at: Timestamp,
+    pub logs: Vec<PinnedLog>,
+    pub metadata: Vec<MetadataFile>,
+    /// The checkpoint of log start offsets of each log directory.
+    pub log_starts: Vec<Option<Vec<u8>>>,
+    /// Recovery points, by the name of the partition directory.
+    pub synced: HashMap<String, Offset>,
+    /// Logs that may be compacted.
+    pub compacted: HashSet<String>,
+    /// Partitions that had records and have no directory.
+    pub missing: BTreeSet<String>,
+}
+
+/// One attempt. Blocks.
+pub(super) fn capture(
+    env: &Env,
+    roots: &Roots,
+    finder: &mut Finder<'_>,
+) -> Result<Capture, AttemptError> {
+    let files = env.files.as_ref();
+    let earlier = metadata::load(files, roots)?.image;
+    let recovery_points = checkpoints(files, roots, Checkpoint::RecoveryPoint)?;
+    let high_watermarks = checkpoints(files, roots, Checkpoint::HighWatermark)?;
+    finder.compacted = compacted(files, roots, &earlier)?;
+    let mut moment = finder.find(&mut Pins::within_limits())?;
+    let log_starts = checkpoints(files, roots, Checkpoint::LogStart)?;
+    let metadata = PinnedMetadata::open(files, roots)?;
+    let image = &metadata.image;
+    roots.refuse_missing(image)?;
+    moment.logs.retain(|log| belongs_to(image, log));
+    check_recreated_topics(&earlier, image, &moment.logs)?;
+    let created = metadata.creation_times().map_err(AttemptError::at(&roots.metadata_path()))?;
+    let ages = TopicAges { image, created };
+    let written = recovery_points.iter().chain(&high_watermarks).flatten();
+    let written = written.flat_map(|file| file.current(&ages)).map(|(name, _)| name.to_string());
+    let missing = missing(files, roots, &moment, (&earlier, image), written)?;
+    let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&ages));
+    let synced = synced.map(|(name, offset)| (name.to_string(), offset)).collect();
+    let log_starts = log_starts_of(&moment.logs, log_starts, &ages);
+    let (at, logs, compacted) = (moment.at, moment.logs, finder.compacted.clone());
+    Ok(Capture { at, logs, metadata: metadata.files, log_starts, synced, compacted, missing })
+}
+
+fn checkpoints(
+    files: &dyn FileSystem,
+    roots: &Roots,
+    kind: Checkpoint,
+) -> Result<Vec<Option<CheckpointFile>>, BackupError> {
+    roots.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
+}
+
+/// The broker's default policy is not known here, but its cleaner's checkpoint is.
+fn compacted(
+    files: &dyn FileSystem,
+    roots: &Roots,
+    image: &Image,
+) -> Result<HashSet<String>, BackupError> {
+    let mut names: HashSet<String> = roots.cleaned(files)?.into_keys().collect();
+    for topic in image.topics.values() {
+        let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+        let policy = overrides.get("cleanup.policy");
+        if policy.is_some_and(|policy| policy.contains("compact"))
+            || role(&format!("{}-0", topic.name)) != Role::Records
+        {
+            names.extend((0..topic.partitions.len()).map(|at| format!("{}-{at}", topic.name)));
+        }
+    }
+    Ok(names)
+}
+
+fn belongs_to(image: &Image, log: &PinnedLog) -> bool {
+    let partition = DirectoryName::parse(&log.name).partition();
+    let topic = partition.and_then(|partition| image.topic(partition.topic.as_str()));
+    topic.is_some_and(|topic| log.topic_id.is_none_or(|id| id == topic.id))
+}
+
+/// Offsets that were committed for a deleted topic must not be restored for its successor.
+fn check_recreated_topics(
+    earlier: &Image,
+    image: &Image,
+    logs: &[PinnedLog],
+) -> Result<(), AttemptError> {
+    let topics = image.topics.values();
+    let new: HashSet<&str> = topics
+        .filter(|topic| earlier.topic_by_id(topic.id).is_none())
+        .map(|topic| topic.name.as_str())
+        .collect();
+    let mut commits = BTreeMap::new();
+    for log in logs.iter().filter(|log| log.role == Role::Groups && !new.is_empty()) {
+        let walked = log.walk(|_, _, batch| {
+            each_record(batch, |key, value| {
+                if let Ok(Some(GroupRecord::OffsetCommit { topic, value, .. })) =
+                    records::decode(key, value)
+                    && new.contains(topic.as_str())
+                {
+                    commits.insert(key.to_vec(), value.map(|_| topic));
+                }
+            });
+        });
+        walked.map_err(AttemptError::at(Path::new(&log.name)))?;
+    }
+    match commits.into_values().flatten().next() {
+        Some(topic) => Err(AttemptError::retry(topic.as_str(), "the topic was created meanwhile")),
+        None => Ok(()),
+    }
+}
+
+/// The partitions of unchanged topics that were written to or listed, and have no log.
+fn missing(
+    files: &dyn FileSystem,
+    roots: &Roots,
+    moment: &Moment,
+    (earlier, image): (&Image, &Image),
+    written: impl Iterator<Item = String>,
+) -> Result<BTreeSet<String>, AttemptError> {
+    let present: HashSet<&String> = moment.logs.iter().map(|log| &log.name).collect();
+    let is_unchanged = |name: &String| {
+        let partition = DirectoryName::parse(name).partition();
+        let topic = partition.and_then(|partition| image.topic(partition.topic.as_str()));
+        topic.is_some_and(|topic| earlier.topic_by_id(topic.id).is_some())
+    };
+    let names = written.chain(moment.vanished.iter().cloned());
+    let missing: BTreeSet<String> =
+        names.filter(|name| !present.contains(name) && is_unchanged(name)).collect();
+    let has_moved = |name: &&String| {
+        let is_there = |root: &_| files.list(&Path::join(root, name)).is_ok();
+        moment.vanished.contains(name) && roots.paths.iter().map(AsRef::as_ref).any(is_there)
+    };
+    match missing.iter().find(has_moved) {
+        Some(name) => Err(AttemptError::retry(name, "it was moved")),
+        None => Ok(missing),
+    }
+}
+
+/// Keeps the entries of logs that are in the backup and have ever had a record.
+fn log_starts_of(
+    logs: &[PinnedLog],
+    checkpoints: Vec<Option<CheckpointFile>>,
+    ages: &TopicAges<'_>,
+) -> Vec<Option<Vec<u8>>> {
+    let is_written = |log: &&PinnedLog| {
+        log.segments.iter().any(|segment| segment.bytes > 0 || segment.base > Offset::ZERO)
+    };
+    let written: HashSet<&str> = logs.iter().filter(is_written).map(|log| &*log.name).collect();
+    let keep = |name: &TopicPartition| written.contains(name.to_string().as_str());
+    checkpoints.into_iter().map(|file| file.map(|file| file.filtered(ages, keep))).collect()
+}

@@ -1,0 +1,86 @@
+//! The offset checkpoints of the log directories, and which of their entries can be trusted.
+//!
+//! An entry names a partition, not a topic id, so it can be left from a deleted topic of the same
+//! name. Highwater removes such an entry before the first append to the new topic; a broker that
+//! does not is recognized by a file that is older than the topic.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use super::BackupError;
+use crate::env::FileSystem;
+use crate::metadata::Image;
+use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
+use crate::storage::{Checkpoint, OffsetCheckpoint};
+use crate::types::{Offset, Timestamp, TopicId, TopicPartition};
+
+/// How far a file's modification time can lag behind the clock: one tick of the kernel.
+const MODIFIED_LAG_MS: i64 = 10;
+
+/// When the topics of an image were created.
+#[derive(Debug)]
+pub(super) struct TopicAges<'a> {
+    pub image: &'a Image,
+    pub created: HashMap<TopicId, Timestamp>,
+}
+
+/// One checkpoint file.
+#[derive(Debug)]
+pub(super) struct CheckpointFile {
+    bytes: Vec<u8>,
+    /// Empty if the file is damaged.
+    pub entries: OffsetCheckpoint,
+    /// Modification times before and after it was read.
+    modified: [Timestamp; 2],
+}
+
+impl TopicAges<'_> {
+    fn created(&self, partition: &TopicPartition) -> Option<Timestamp> {
+        self.created.get(&self.image.topic(partition.topic.as_str())?.id).copied()
+    }
+}
+
+impl CheckpointFile {
+    /// `None` if there is none.
+    pub fn read(
+        files: &dyn FileSystem,
+        root: &Path,
+        kind: Checkpoint,
+    ) -> Result<Option<Self>, BackupError> {
+        let path = root.join(kind.file_name());
+        let stat = || files.stat(&path).map_err(BackupError::at(&path));
+        let before = stat()?;
+        let bytes = files.read(&path).map_err(BackupError::at(&path))?;
+        let (Some(bytes), Some(after)) = (bytes, stat()?) else { return Ok(None) };
+        let entries = decode_offsets(&bytes).unwrap_or_default();
+        let modified = [before.unwrap_or(after).modified, after.modified];
+        Ok(Some(Self { bytes, entries, modified }))
+    }
+
+    /// The entries above 0 that were certainly written for the topics of the image.
+    pub fn current<'a>(
+        &'a self,
+        ages: &'a TopicAges<'_>,
+    ) -> impl Iterator<Item = (&'a TopicPartition, Offset)> {
+        let is_current = |(name, offset): &(&TopicPartition, Offset)| {
+            let topic = ages.image.topic(name.topic.as_str());
+            *offset > Offset::ZERO
+                && topic.is_some_and(|topic| topic.partition(name.partition).is_some())
+                && ages.created(name).is_none_or(|created| created < self.modified[0])
+        };
+        self.entries.iter().map(|(name, offset)| (name, *offset)).filter(is_current)
+    }
+
+    /// The file without the entries that `keep` refuses or that are certainly of a deleted topic.
+    pub fn filtered(self, ages: &TopicAges<'_>, keep: impl Fn(&TopicPartition) -> bool) -> Vec<u8> {
+        let modified = self.modified[1].get();
+        // Some file systems, and tar, keep whole seconds.
+        let latest = modified + if modified % 1000 == 0 { 1000 } else { MODIFIED_LAG_MS };
+        let (mut entries, count) = (self.entries.clone(), self.entries.len());
+        entries.retain(|name, offset| {
+            let is_stale = ages.created(name).is_some_and(|created| created.get() > latest);
+            *offset == Offset::ZERO || keep(name) && !is_stale
+        });
+        if entries.len() == count { self.bytes } else { encode_offsets(&entries) }
+    }
+}

@@ -1,0 +1,262 @@
+//! The second pass over the logs: opens the segments of one log so that they cover its offsets
+//! without a gap or an overlap, while the broker rolls, deletes and replaces them.
+//!
+//! Segments are opened newest first. The cleaner works oldest first, so the result is a state that
+//! an interrupted cleaning could have left: no tombstone is missing while an older value is there.
+//! A second listing shows whether segments were merged meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::survey::is_gone;
+use super::{AttemptError, Role, role};
+use crate::cli::dump::walk::{Step, Walk};
+use crate::env::{File, FileSystem, PinnedFile, Pins};
+use crate::log::format::partition_metadata;
+use crate::log::moving::PARTITION_METADATA;
+use crate::log::scan::StoredBatch;
+use crate::types::{Offset, TopicId};
+
+/// How often a directory is listed before the attempt is given up.
+const LISTINGS_MAX: usize = 100;
+
+/// A log with its segments open.
+#[derive(Debug)]
+pub(in crate::cli::backup) struct PinnedLog {
+    /// Which log directory holds it.
+    pub root: usize,
+    /// Name of its directory there.
+    pub name: String,
+    pub role: Role,
+    /// From `partition.metadata`, if that is readable.
+    pub topic_id: Option<TopicId>,
+    /// The oldest first.
+    pub segments: Vec<PinnedSegment>,
+    /// False if the log rolled while its segments were opened.
+    pub ends_with_active: bool,
+    /// Names of producer snapshots and other small files.
+    pub small_files: Vec<String>,
+    /// Segments in the middle of the log of which only the index is left.
+    pub lost_segments: Vec<Offset>,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::cli::backup) struct PinnedSegment {
+    pub base: Offset,
+    pub file: Arc<PinnedFile>,
+    /// How much of it belongs to the backup.
+    pub bytes: u64,
+}
+
+/// The base offset in the name of a `.log` file.
+pub(in crate::cli::backup) fn segment_base(name: &str) -> Option<Offset> {
+    base_of(name, ".log")
+}
+
+/// The topic that a partition directory belongs to now.
+pub(in crate::cli::backup) fn topic_id_in(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> io::Result<Option<TopicId>> {
+    let bytes = files.read(&directory.join(PARTITION_METADATA))?;
+    Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
+}
+
+impl PinnedLog {
+    /// `None` if the directory is gone. Sealed segments leave `reserved` pins to other logs.
+    pub(super) fn open(
+        files: &dyn FileSystem,
+        (root, directory): (usize, &Path),
+        pins: &mut Pins,
+        reserved: usize,
+    ) -> Result<Option<Self>, AttemptError> {
+        let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let mut opener = Opener { files, directory, pins, reserved, open: BTreeMap::new() };
+        let (listing, topic_id) = match opener.run() {
+            Ok(Some(found)) => found,
+            Ok(None) => return Err(AttemptError::retry(&name, "its segments keep changing")),
+            Err(error) if is_gone(&error) => return Ok(None),
+            Err(error) => return Err(AttemptError::at(directory)(error)),
+        };
+        Ok(Some(Self {
+            root,
+            role: role(&name),
+            name,
+            topic_id,
+            ends_with_active: listing.logs.last() <= opener.open.keys().next_back(),
+            segments: opener.open.into_values().collect(),
+            lost_segments: listing.lost_segments(),
+            small_files: listing.small_files,
+        }))
+    }
+
+    /// Visits the batches that belong to the backup, with the index of the segment and the position.
+    pub fn walk(&self, mut visit: impl FnMut(usize, u64, &StoredBatch<'_>)) -> io::Result<()> {
+        for (index, segment) in self.segments.iter().enumerate() {
+            segment.walk(|position, batch| visit(index, position, batch))?;
+        }
+        Ok(())
+    }
+}
+
+impl PinnedSegment {
+    /// Visits its batches with their positions, up to the first bytes that are not a batch.
+    pub fn walk(&self, mut visit: impl FnMut(u64, &StoredBatch<'_>)) -> io::Result<()> {
+        let file: Arc<dyn File> = self.file.clone();
+        let mut walk = Walk::new(file, Some(self.bytes))?.unverified();
+        while let Some(Step::Batch { position, batch, .. }) = walk.next()? {
+            visit(position, &batch);
+        }
+        Ok(())
+    }
+}
+
+struct Opener<'a> {
+    files: &'a dyn FileSystem,
+    directory: &'a Path,
+    pins: &'a mut Pins,
+    reserved: usize,
+    open: BTreeMap<Offset, PinnedSegment>,
+}
+
+impl Opener<'_> {
+    /// `None` if no two listings in a row agree.
+    fn run(&mut self) -> io::Result<Option<(Listing, Option<TopicId>)>> {
+        let mut topic_id = topic_id_in(self.files, self.directory)?;
+        let mut listing = Listing::read(self.files, self.directory)?;
+        for _ in 0..LISTINGS_MAX {
+            let known = listing.bases();
+            self.open_all(&listing, &known)?;
+            listing = Listing::read(self.files, self.directory)?;
+            let is_confirmed = self.reconcile(&known, &listing.bases());
+            let id_now = topic_id_in(self.files, self.directory)?;
+            if id_now != topic_id {
+                // The topic was deleted and created again.
+                topic_id = id_now;
+                self.open.clear();
+            } else if is_confirmed {
+                self.drop_replaced(&listing)?;
+                return Ok(Some((listing, topic_id)));
+            } else if let Some(active) = known.last() {
+                self.open.remove(active);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Opens those that are not open yet, unless they have vanished.
+    fn open_all(&mut self, listing: &Listing, bases: &BTreeSet<Offset>) -> io::Result<()> {
+        for (index, base) in bases.iter().copied().rev().enumerate() {
+            if self.open.contains_key(&base) {
+                continue;
+            }
+            let suffix = if listing.swaps.contains(&base) { ".swap" } else { "" };
+            let path = self.directory.join(format!("{:020}.log{suffix}", base.get()));
+            match self.pins.open(&path, if index == 0 { 0 } else { self.reserved }) {
+                Ok(file) => {
+                    let (bytes, file) = (file.bytes(), Arc::new(file));
+                    self.open.insert(base, PinnedSegment { base, file, bytes });
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Closes the segments that a new listing shows to be outdated; true if the listings differ
+    /// only by new segments at the end and by expired ones at the start.
+    fn reconcile(&mut self, known: &BTreeSet<Offset>, listed: &BTreeSet<Offset>) -> bool {
+        let (Some(newest), Some(first)) = (known.last(), listed.first()) else {
+            self.open.clear();
+            return known.is_empty();
+        };
+        let mut is_confirmed = listed.contains(newest);
+        for base in known.symmetric_difference(listed).filter(|base| *base <= newest) {
+            self.open.remove(base);
+            // A merged segment has the name of the first of those it replaces.
+            if let Some(before) = listed.range(..base).next_back() {
+                self.open.remove(before);
+            }
+            is_confirmed &= base < first && self.has_expired(*base);
+        }
+        is_confirmed && listed.range(..=newest).all(|base| self.open.contains_key(base))
+    }
+
+    /// A listing can miss both names of a file that is being renamed from `.swap`.
+    fn has_expired(&self, base: Offset) -> bool {
+        [".swap", ""].iter().all(|suffix| {
+            let path = self.directory.join(format!("{:020}.log{suffix}", base.get()));
+            matches!(self.files.stat(&path), Ok(None))
+        })
+    }
+
+    /// Leaves out the segments that a finished `.swap` file replaces, as a start would.
+    fn drop_replaced(&mut self, listing: &Listing) -> io::Result<()> {
+        let Some(first) = listing.swaps.first() else { return Ok(()) };
+        let mut end = *first;
+        for swap in listing.swaps.iter().filter_map(|base| self.open.get(base)) {
+            swap.walk(|_, batch| end = end.max(batch.last_offset().plus(1)))?;
+        }
+        self.open.retain(|base, _| listing.swaps.contains(base) || !(*first..end).contains(base));
+        Ok(())
+    }
+}
+
+/// The files of a partition directory, by kind.
+#[derive(Debug, Default)]
+struct Listing {
+    logs: BTreeSet<Offset>,
+    /// Finished output of the cleaner that has not got its final name.
+    swaps: BTreeSet<Offset>,
+    indexes: Vec<Offset>,
+    /// The cleaner or retention has files here under temporary names.
+    is_in_transition: bool,
+    small_files: Vec<String>,
+}
+
+impl Listing {
+    fn read(files: &dyn FileSystem, directory: &Path) -> io::Result<Self> {
+        let mut listing = Self::default();
+        let mut unfinished = Offset::new(i64::MAX);
+        for name in files.list(directory)?.into_iter().map(|entry| entry.name) {
+            listing.logs.extend(segment_base(&name));
+            listing.swaps.extend(base_of(&name, ".log.swap"));
+            listing.indexes.extend(base_of(&name, ".index"));
+            listing.is_in_transition |= name.ends_with(".swap") || name.ends_with(".deleted");
+            if name.ends_with(".cleaned") {
+                let base = name.split('.').next().and_then(|stem| base_of(stem, ""));
+                unfinished = base.map_or(unfinished, |base| base.min(unfinished));
+            }
+            let is_small = name == "leader-epoch-checkpoint" || name == PARTITION_METADATA;
+            if is_small || base_of(&name, ".snapshot").is_some() {
+                listing.small_files.push(name);
+            }
+        }
+        listing.swaps.retain(|base| *base < unfinished);
+        listing.small_files.sort();
+        Ok(listing)
+    }
+
+    fn bases(&self) -> BTreeSet<Offset> {
+        self.logs.union(&self.swaps).copied().collect()
+    }
+
+    fn lost_segments(&self) -> Vec<Offset> {
+        let (Some(first), Some(last), false) =
+            (self.logs.first(), self.logs.last(), self.is_in_transition)
+        else {
+            return Vec::new();
+        };
+        let is_lost = |base: &&Offset| (first..last).contains(base) && !self.logs.contains(base);
+        self.indexes.iter().filter(is_lost).copied().collect()
+    }
+}
+
+fn base_of(name: &str, suffix: &str) -> Option<Offset> {
+    let stem = name.strip_suffix(suffix)?;
+    let is_offset = stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit());
+    stem.parse().ok().filter(|_| is_offset).map(Offset::new)
+}

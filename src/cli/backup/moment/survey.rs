@@ -1,0 +1,106 @@
+//! The first pass over the logs: the segments and their lengths before the time of the cut.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use super::{AttemptError, PinnedLog, segment_base};
+use crate::cli::backup::BackupError;
+use crate::cli::backup::roots::Roots;
+use crate::env::{Env, FileSystem};
+use crate::storage::DirectoryName;
+use crate::types::{Offset, Timestamp};
+
+#[derive(Debug)]
+pub(super) struct Survey {
+    /// Before any log was measured.
+    pub begun: Timestamp,
+    /// All partition directories that were listed.
+    pub names: Vec<String>,
+    logs: HashMap<String, SurveyedLog>,
+}
+
+#[derive(Debug)]
+pub(super) struct SurveyedLog {
+    /// Base offset and bytes, the oldest first.
+    pub segments: Vec<(Offset, u64)>,
+    /// The last segment had that length at some instant in here.
+    pub measured: RangeInclusive<Timestamp>,
+}
+
+impl Survey {
+    /// Measures the logs named in `last` after all others.
+    pub fn take(env: &Env, roots: &Roots, last: &HashSet<String>) -> Result<Self, AttemptError> {
+        let begun = env.clock.wall();
+        let mut names = partitions(env.files.as_ref(), roots)?;
+        names.sort_by_key(|(_, name)| last.contains(name));
+        let mut logs = HashMap::with_capacity(names.len());
+        for (root, name) in &names {
+            let path = roots.paths[*root].join(name);
+            match SurveyedLog::measure(env, &path) {
+                Ok(log) => drop(logs.insert(name.clone(), log)),
+                Err(error) if is_gone(&error) => {}
+                Err(error) => return Err(BackupError::at(&path)(error).into()),
+            }
+        }
+        Ok(Self { begun, names: names.into_iter().map(|(_, name)| name).collect(), logs })
+    }
+
+    pub fn get(&self, name: &str) -> Option<&SurveyedLog> {
+        self.logs.get(name)
+    }
+}
+
+impl SurveyedLog {
+    fn measure(env: &Env, directory: &Path) -> io::Result<Self> {
+        let before = env.clock.wall();
+        let mut segments = Vec::new();
+        for entry in env.files.list(directory)? {
+            let Some(base) = segment_base(&entry.name) else { continue };
+            let stat = env.files.stat(&directory.join(&entry.name))?;
+            segments.push((base, stat.map_or(0, |stat| stat.len_bytes)));
+        }
+        segments.sort_unstable();
+        Ok(Self { segments, measured: before..=env.clock.wall() })
+    }
+
+    /// Whether the log has another active segment by now.
+    pub fn has_rolled(&self, log: &PinnedLog) -> bool {
+        let newest = log.segments.last().map(|last| last.base);
+        !log.ends_with_active || self.segments.last().map(|(base, _)| *base) != newest
+    }
+
+    /// Whether a segment that was sealed is gone or has another length.
+    pub fn has_changed_sealed_segments(&self, log: &PinnedLog, is_compacted: bool) -> bool {
+        let first = log.segments.first().map(|first| first.base);
+        let is_expired = |base| !is_compacted && first.is_some_and(|first| base < first);
+        self.segments.iter().rev().skip(1).any(|(base, bytes)| {
+            match log.segments.binary_search_by_key(base, |segment| segment.base) {
+                Ok(at) => log.segments[at].bytes != *bytes,
+                Err(_) => !is_expired(*base),
+            }
+        })
+    }
+}
+
+/// True if the error says that there is no such directory.
+pub(super) fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+/// Log directory and name of every partition directory, symbolic links included.
+pub(super) fn partitions(
+    files: &dyn FileSystem,
+    roots: &Roots,
+) -> Result<Vec<(usize, String)>, BackupError> {
+    let mut found = Vec::new();
+    for (root, directory) in roots.paths.iter().enumerate() {
+        for entry in files.list(directory).map_err(BackupError::at(directory))? {
+            if matches!(DirectoryName::parse(&entry.name), DirectoryName::Partition(_)) {
+                found.push((root, entry.name));
+            }
+        }
+    }
+    Ok(found)
+}

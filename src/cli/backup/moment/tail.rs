@@ -1,0 +1,175 @@
+//! Reads what was appended to a log between the two passes, and cuts the log there.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use super::survey::Survey;
+use super::{AttemptError, PinnedLog, PinnedSegment, Role};
+use crate::env::File;
+use crate::log::batch::{BatchHeader, HEADER_LEN};
+use crate::log::scan::{Framing, frame};
+use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
+
+/// Where a batch begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    /// Index into the segments of the log.
+    pub segment: usize,
+    pub byte: u64,
+}
+
+/// The first batch in the tail of a transaction that has no marker before the cut.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OpenTransaction {
+    pub first: Position,
+    pub epoch: ProducerEpoch,
+    /// The stamp of the producer's marker before it, if that was read.
+    pub previous_marker: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+pub(super) struct Tail {
+    /// The first batch stamped after the time of the cut.
+    pub first_late: Option<Position>,
+    pub open: BTreeMap<ProducerId, OpenTransaction>,
+    /// The tail began at some instant in here.
+    pub begun: RangeInclusive<Timestamp>,
+    /// A batch at the end that was being written.
+    partial: Option<Position>,
+    /// Compaction may have removed records in favour of ones in the tail.
+    is_cleaned: bool,
+    markers: BTreeMap<ProducerId, Timestamp>,
+}
+
+impl Tail {
+    /// `window` reaches from the time of the cut to the end of the second pass.
+    pub fn read(
+        log: &PinnedLog,
+        survey: &Survey,
+        window: &RangeInclusive<Timestamp>,
+        is_compacted: bool,
+    ) -> Result<Self, AttemptError> {
+        let surveyed = survey.get(&log.name);
+        let mut tail = Self {
+            first_late: None,
+            open: BTreeMap::new(),
+            begun: surveyed.map_or(survey.begun..=survey.begun, |log| log.measured.clone()),
+            partial: None,
+            is_cleaned: surveyed.is_some_and(|s| s.has_changed_sealed_segments(log, is_compacted)),
+            markers: BTreeMap::new(),
+        };
+        let end = surveyed.and_then(|log| log.segments.last().copied());
+        let late = tail.scan(log, end.unwrap_or((Offset::ZERO, 0)), *window.start());
+        match late.map_err(AttemptError::at(Path::new(&log.name)))? {
+            Some(stamp) if stamp > *window.end() => Err(AttemptError::retry(
+                &log.name,
+                "the broker's clock is ahead of this one; run the backup on the broker's host",
+            )),
+            _ => Ok(tail),
+        }
+    }
+
+    /// Reads from the surveyed end to the first batch stamped after `at`, and returns that stamp.
+    fn scan(
+        &mut self,
+        log: &PinnedLog,
+        (base, bytes): (Offset, u64),
+        at: Timestamp,
+    ) -> io::Result<Option<Timestamp>> {
+        let first = log.segments.partition_point(|segment| segment.base <= base).saturating_sub(1);
+        let mut next_offset = None;
+        for (index, segment) in log.segments.iter().enumerate().skip(first) {
+            let is_last = index + 1 == log.segments.len();
+            // What lies before this was there at the survey.
+            let old_bytes = if segment.base == base { bytes } else { 0 };
+            let mut byte = 0;
+            if is_last && old_bytes > 0 && begins_batch(segment, old_bytes)? {
+                byte = old_bytes;
+            } else {
+                self.is_cleaned |= next_offset.is_some_and(|next| next != segment.base);
+                self.is_cleaned |= index == first && segment.base < base;
+                next_offset = Some(segment.base);
+            }
+            while let Some((size, header)) = batch_at(segment, byte)? {
+                let position = Position { segment: index, byte };
+                byte += size;
+                let Some(header) = header else { continue };
+                // Appends leave no gaps in the offsets; only the cleaner does.
+                self.is_cleaned |= next_offset.is_some_and(|next| next != header.base_offset)
+                    || i64::from(header.records_count) <= i64::from(header.last_offset_delta);
+                next_offset = Some(header.last_offset().plus(1));
+                let is_new = byte > old_bytes || self.is_cleaned && !is_last;
+                let is_stamped = log.role != Role::Records || header.is_control();
+                if is_new && is_stamped && header.max_timestamp > at {
+                    self.first_late = Some(position);
+                    return Ok(Some(header.max_timestamp));
+                }
+                self.track(&header, position, is_new && !is_stamped);
+            }
+            if is_last && byte < segment.bytes && is_being_written(segment, byte, old_bytes)? {
+                self.partial = Some(Position { segment: index, byte });
+            }
+        }
+        Ok(None)
+    }
+
+    fn track(&mut self, header: &BatchHeader, first: Position, is_new_data: bool) {
+        let id = header.producer_id;
+        if header.is_control() {
+            self.open.remove(&id);
+            self.markers.insert(id, header.max_timestamp);
+        } else if header.is_transactional() && is_new_data {
+            let (epoch, previous_marker) = (header.producer_epoch, self.markers.get(&id).copied());
+            self.open.entry(id).or_insert(OpenTransaction { first, epoch, previous_marker });
+        }
+    }
+
+    /// Ends the log before the first late batch, or before `unknown` if that comes earlier.
+    pub fn cut(self, log: &mut PinnedLog, unknown: Option<Position>) -> Result<(), AttemptError> {
+        let ends = [self.first_late, unknown, self.partial];
+        let end = ends.into_iter().flatten().min();
+        // The cleaner reads every segment but the active one.
+        let is_in_active = end.is_none_or(|end| end.segment + 1 == log.segments.len());
+        if self.is_cleaned && !(is_in_active && log.ends_with_active) {
+            return Err(AttemptError::retry(&log.name, "it was compacted beyond the cut"));
+        }
+        let Some(end) = end else { return Ok(()) };
+        log.segments.truncate(end.segment + 1);
+        log.segments[end.segment].bytes = end.byte;
+        Ok(())
+    }
+}
+
+/// Size and header of the whole batch at `byte`; messages of the old formats have no header.
+fn batch_at(segment: &PinnedSegment, byte: u64) -> io::Result<Option<(u64, Option<BatchHeader>)>> {
+    let mut prefix = [0; HEADER_LEN];
+    let read = segment.file.read_at(&mut prefix, byte)?;
+    let (Framing::Whole(size) | Framing::Partial(size)) = frame(&prefix[..read]) else {
+        return Ok(None);
+    };
+    let header = BatchHeader::parse(&prefix[..read]).filter(|header| header.magic == 2);
+    Ok((byte + size as u64 <= segment.bytes).then_some((size as u64, header)))
+}
+
+/// A length that was measured during a write lies inside a batch. Random bytes do not frame
+/// batches with consecutive offsets up to the end of the file.
+fn begins_batch(segment: &PinnedSegment, mut byte: u64) -> io::Result<bool> {
+    let mut next = None;
+    while let Some((size, Some(header))) = batch_at(segment, byte)? {
+        let offset = header.base_offset;
+        if offset < segment.base || next.is_some_and(|next| next != offset) {
+            return Ok(false);
+        }
+        (byte, next) = (byte + size, Some(header.last_offset().plus(1)));
+    }
+    Ok(byte == segment.bytes)
+}
+
+/// Whether the incomplete batch at `byte` is an append in progress, and not old damage.
+fn is_being_written(segment: &PinnedSegment, byte: u64, old_bytes: u64) -> io::Result<bool> {
+    let mut prefix = [0; HEADER_LEN];
+    let read = segment.file.read_at(&mut prefix, byte)?;
+    Ok(byte >= old_bytes && matches!(frame(&prefix[..read]), Framing::Partial(_)))
+}

@@ -1,0 +1,118 @@
+//! Decides whether a transaction that is open in the tail of a log had begun at the time of the
+//! cut. If it had not, the restored coordinator would never end it, or would end it with the marker
+//! of the transaction before.
+
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
+
+use super::tail::{OpenTransaction, Position, Tail};
+use super::{AttemptError, PinnedLog, Role};
+use crate::cli::backup::rewind::each_record;
+use crate::coordinator::transactions::{self, Transaction, TransactionState};
+use crate::storage::DirectoryName;
+use crate::types::{ProducerId, TopicPartition, TransactionVersion};
+
+/// What the transaction logs say about the producers that are open in a tail.
+#[derive(Debug, Default)]
+pub(super) struct CoordinatorState {
+    at_cut: HashMap<ProducerId, Transaction>,
+    /// Producers with a record after the cut. The others are where their coordinator left them.
+    changed: HashSet<ProducerId>,
+}
+
+impl CoordinatorState {
+    /// Reads the transaction logs that have grown beyond the cut.
+    pub fn read(logs: &[PinnedLog], tails: &[Tail]) -> Result<Self, AttemptError> {
+        let wanted: HashSet<ProducerId> =
+            tails.iter().flat_map(|tail| tail.open.keys().copied()).collect();
+        let mut state = Self::default();
+        for (log, tail) in logs.iter().zip(tails) {
+            let (Role::Transactions, Some(cut), false) =
+                (log.role, tail.first_late, wanted.is_empty())
+            else {
+                continue;
+            };
+            let walked = log.walk(|segment, byte, batch| {
+                let is_late = Position { segment, byte } >= cut;
+                each_record(batch, |key, value| state.apply(key, value, is_late, &wanted));
+            });
+            walked.map_err(AttemptError::at(Path::new(&log.name)))?;
+        }
+        Ok(state)
+    }
+
+    fn apply(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        is_late: bool,
+        wanted: &HashSet<ProducerId>,
+    ) {
+        let Ok(Some(record)) = transactions::decode(key, value) else { return };
+        let Some((transaction, _)) = record.value else { return };
+        let id = transaction.producer.id;
+        if wanted.contains(&id) && is_late {
+            self.changed.insert(id);
+        } else if wanted.contains(&id) {
+            self.at_cut.insert(id, transaction);
+        }
+    }
+
+    /// The first batch of a transaction that began, or added this partition, after the cut.
+    pub fn first_unknown_batch(
+        &self,
+        log: &PinnedLog,
+        tail: &Tail,
+    ) -> Result<Option<Position>, AttemptError> {
+        let Some(partition) = DirectoryName::parse(&log.name).partition() else { return Ok(None) };
+        let mut unknown = Vec::new();
+        for (id, open) in tail.open.iter().filter(|(id, _)| self.changed.contains(id)) {
+            let known = self.at_cut.get(id);
+            match known.map_or(Some(false), |known| includes(known, &partition, open, tail)) {
+                Some(true) => {}
+                Some(false) => unknown.push(open.first),
+                None => {
+                    let reason = "two transactions of a producer ended in the same millisecond";
+                    return Err(AttemptError::retry(&log.name, reason));
+                }
+            }
+        }
+        Ok(unknown.into_iter().min())
+    }
+}
+
+/// Whether the coordinator will end the open batches as they should end; `None` if the logs do not
+/// tell.
+fn includes(
+    known: &Transaction,
+    partition: &TopicPartition,
+    open: &OpenTransaction,
+    tail: &Tail,
+) -> Option<bool> {
+    use TransactionState as S;
+    let epoch = known.producer.epoch;
+    if !known.partitions.contains(partition) || open.epoch > epoch {
+        return Some(false);
+    }
+    match (known.state, known.version) {
+        (S::Empty | S::CompleteCommit | S::CompleteAbort | S::Dead, _) => Some(false),
+        // The decision has raised the epoch, which the next transaction uses.
+        (S::PrepareCommit | S::PrepareAbort, TransactionVersion::V2) => Some(open.epoch < epoch),
+        (S::Ongoing | S::PrepareEpochFence | S::PrepareAbort, _) => Some(true),
+        (S::PrepareCommit, TransactionVersion::V1) => precedes_marker(known, open, tail),
+    }
+}
+
+/// In version 1 consecutive transactions share an epoch, so only times tell whether the batches
+/// come before the marker of the committed transaction or after it.
+fn precedes_marker(known: &Transaction, open: &OpenTransaction, tail: &Tail) -> Option<bool> {
+    let decided = known.last_update;
+    match open.previous_marker {
+        Some(marker) if marker < decided => Some(true),
+        // The marker of the transaction before is not later than the start of this one.
+        Some(marker) => (marker > known.start).then_some(false),
+        None if tail.begun.contains(&decided) => None,
+        // All records of a committed transaction precede its decision, and its marker follows it.
+        None => Some(decided > *tail.begun.end()),
+    }
+}

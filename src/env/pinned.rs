@@ -1,0 +1,268 @@
+//! Keeps files readable after another process has deleted or replaced them, also when there are
+//! more of them than the process may have descriptors.
+//!
+//! A file is pinned by a descriptor while the limit allows, then by a memory mapping, which needs
+//! none. Beyond the limit of mappings it is not pinned, and is opened by name for each read.
+//! A mapping is never dereferenced: the kernel copies from it, so a truncated file or a bad sector
+//! is an error and not SIGBUS. Nothing is written to the file system.
+
+use std::fs;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Resource, getrlimit};
+
+use super::{File, descriptor_limit};
+use crate::types::Timestamp;
+
+/// Descriptors left to the rest of the process.
+const DESCRIPTORS_RESERVED: usize = 32;
+
+/// Mappings left to the rest of the process.
+const MAPPINGS_RESERVED: usize = 4096;
+
+/// Linux's default of `vm.max_map_count`.
+const MAPPINGS_DEFAULT: usize = 65_530;
+
+/// A quarter of the address space of x86-64.
+const MAPPED_BYTES_MAX: u64 = 1 << 45;
+
+/// Bytes copied out of a mapping at a time.
+const COPY_BYTES_MAX: usize = 1 << 20;
+
+/// How many more files can be pinned. Dropping a file does not replenish it.
+#[derive(Debug)]
+pub(crate) struct Pins {
+    descriptors: usize,
+    mappings: usize,
+    mapped_bytes: u64,
+    /// The file in memory through which mappings are read.
+    transfer: Option<Arc<Mutex<fs::File>>>,
+}
+
+/// The bytes that a file had when it was opened; read-only.
+#[derive(Debug)]
+pub(crate) struct PinnedFile {
+    len: u64,
+    handle: Handle,
+}
+
+#[derive(Debug)]
+enum Handle {
+    Empty,
+    Descriptor(fs::File),
+    Mapping(Mapping),
+    Name { path: PathBuf, inode: u64 },
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the seam that touches files")]
+impl Pins {
+    /// As many as the limits of this process allow.
+    pub(crate) fn within_limits() -> Self {
+        let mappings = fs::read_to_string("/proc/sys/vm/max_map_count").ok();
+        let mappings = mappings.and_then(|text| text.trim().parse().ok());
+        Self::new(
+            descriptor_limit().unwrap_or(usize::MAX / 2).saturating_sub(DESCRIPTORS_RESERVED),
+            mappings.unwrap_or(MAPPINGS_DEFAULT).saturating_sub(MAPPINGS_RESERVED),
+        )
+    }
+
+    /// At most so many of each kind.
+    pub(crate) fn new(descriptors: usize, mappings: usize) -> Self {
+        let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
+        let transfer = memfd_create("pinned", MemfdFlags::CLOEXEC).ok();
+        Self {
+            descriptors,
+            mappings,
+            mapped_bytes: (address_space / 4).min(MAPPED_BYTES_MAX),
+            transfer: transfer.map(|file| Arc::new(Mutex::new(file.into()))),
+        }
+    }
+
+    /// Opens a file, and pins it unless only `reserved` pins are left.
+    pub(crate) fn open(&mut self, path: &Path, reserved: usize) -> io::Result<PinnedFile> {
+        let file = fs::File::open(path)?;
+        let metadata = file.metadata()?;
+        let len = metadata.len();
+        let by_name = || Handle::Name { path: path.to_owned(), inode: metadata.ino() };
+        let handle = if len == 0 {
+            Handle::Empty
+        } else if self.descriptors + self.mappings <= reserved {
+            by_name()
+        } else if self.descriptors > 0 {
+            self.descriptors -= 1;
+            Handle::Descriptor(file)
+        } else {
+            self.map(&file, len).map_or_else(by_name, Handle::Mapping)
+        };
+        Ok(PinnedFile { len, handle })
+    }
+
+    fn map(&mut self, file: &fs::File, len: u64) -> Option<Mapping> {
+        let mapped_bytes = self.mapped_bytes.checked_sub(len)?;
+        let transfer = Arc::clone(self.transfer.as_ref()?);
+        let len = usize::try_from(len).ok()?;
+        let (anywhere, descriptor) = (std::ptr::null_mut(), file.as_raw_fd());
+        // SAFETY: the kernel chooses the address, so no memory of ours is replaced.
+        let address =
+            unsafe { libc::mmap(anywhere, len, libc::PROT_READ, libc::MAP_PRIVATE, descriptor, 0) };
+        if address == libc::MAP_FAILED {
+            return None;
+        }
+        self.mappings -= 1;
+        self.mapped_bytes = mapped_bytes;
+        Some(Mapping { address: address.expose_provenance(), len, transfer })
+    }
+}
+
+impl PinnedFile {
+    /// Its length when it was opened.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.len
+    }
+
+    /// False if reads fail with `NotFound` once the file is deleted or replaced.
+    pub(crate) fn is_pinned(&self) -> bool {
+        !matches!(self.handle, Handle::Name { .. })
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the seam that touches files")]
+impl File for PinnedFile {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let left = usize::try_from(self.len.saturating_sub(position)).unwrap_or(usize::MAX);
+        let len = left.min(buffer.len());
+        let buffer = &mut buffer[..len];
+        match &self.handle {
+            Handle::Empty => {}
+            Handle::Descriptor(file) => file.read_exact_at(buffer, position)?,
+            Handle::Mapping(mapping) => mapping.read_exact_at(buffer, position)?,
+            Handle::Name { path, inode } => {
+                let file = fs::File::open(path)?;
+                if file.metadata()?.ino() != *inode {
+                    return Err(io::ErrorKind::NotFound.into());
+                }
+                file.read_exact_at(buffer, position)?;
+            }
+        }
+        Ok(len)
+    }
+
+    fn read_resident_at(&self, _: &mut [u8], _: u64) -> io::Result<Option<usize>> {
+        Ok(None)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.len)
+    }
+
+    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_modified(&self, _: Timestamp) -> io::Result<()> {
+        read_only()
+    }
+
+    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
+        read_only()
+    }
+}
+
+fn read_only() -> io::Result<()> {
+    Err(io::ErrorKind::ReadOnlyFilesystem.into())
+}
+
+#[derive(Debug)]
+struct Mapping {
+    address: usize,
+    len: usize,
+    transfer: Arc<Mutex<fs::File>>,
+}
+
+impl Mapping {
+    fn read_exact_at(&self, mut buffer: &mut [u8], position: u64) -> io::Result<()> {
+        let mut position = usize::try_from(position).unwrap_or(usize::MAX);
+        let transfer = self.transfer.lock();
+        while !buffer.is_empty() {
+            let wanted = buffer.len().min(COPY_BYTES_MAX);
+            assert!(position.saturating_add(wanted) <= self.len, "a read stays in the mapping");
+            // SAFETY: the range lies in the mapping, and only the kernel reads it.
+            let copied =
+                unsafe { libc::pwrite(transfer.as_raw_fd(), self.at(position), wanted, 0) };
+            let Ok(copied @ 1..) = usize::try_from(copied) else {
+                let cause = io::Error::last_os_error();
+                return Err(io::Error::other(format!("truncated or unreadable: {cause}")));
+            };
+            let (filled, rest) = buffer.split_at_mut(copied);
+            transfer.read_exact_at(filled, 0)?;
+            (buffer, position) = (rest, position + copied);
+        }
+        // Pages that were read would otherwise count as resident memory of this process.
+        // SAFETY: the range is the mapping, and nothing refers to its pages.
+        unsafe { libc::madvise(self.at(0), self.len, libc::MADV_DONTNEED) };
+        Ok(())
+    }
+
+    fn at(&self, position: usize) -> *mut libc::c_void {
+        std::ptr::with_exposed_provenance_mut(self.address + position)
+    }
+}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
+        // SAFETY: the range is the mapping, and nothing refers to its pages.
+        unsafe { libc::munmap(self.at(0), self.len) };
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "real files")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pinned_files_outlive_their_names_and_others_report_that_they_are_gone() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let content: Vec<u8> = (0..COPY_BYTES_MAX + 5000).map(|at| (at % 251) as u8).collect();
+        let mut pins = Pins::new(1, 1);
+        let [descriptor, mapping, name] = ["a", "b", "c"].map(|name| {
+            let path = directory.path().join(name);
+            fs::write(&path, &content).unwrap();
+            let file = pins.open(&path, 0).unwrap();
+            assert!(file.read_all().unwrap() == content);
+            fs::remove_file(&path).unwrap();
+            file
+        });
+        for file in [descriptor, mapping] {
+            let mut end = [0; 10];
+            assert_eq!(file.read_at(&mut end, content.len() as u64 - 3).unwrap(), 3);
+            assert_eq!(end[..3], content[content.len() - 3..]);
+        }
+        assert!(!name.is_pinned());
+        assert_eq!(name.read_all().unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_mapped_file_that_was_truncated_gives_an_error() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let path = directory.path().join("a");
+        fs::write(&path, vec![1; 200_000]).unwrap();
+        let file = Pins::new(0, 1).open(&path, 0).unwrap();
+        fs::write(&path, b"short").unwrap();
+        assert!(file.read_all().unwrap_err().to_string().contains("truncated"));
+    }
+}
