@@ -8,6 +8,8 @@
     reason = "a test may panic, and plays the machine and the operator"
 )]
 
+#[path = "app/console.rs"]
+mod console;
 #[path = "support/data_directories.rs"]
 #[allow(dead_code, reason = "each test uses a part of it")]
 mod data_directories;

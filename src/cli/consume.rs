@@ -1,31 +1,32 @@
 //! `highwater consume`: records as lines, one partition after the other up to the end that it had at the start, or on and on.
 
+mod aborted;
+mod follow;
+
 use std::io::Write;
 use std::time::Duration;
 
-use clap::Args;
-use tokio::sync::mpsc;
+use clap::{Args, ValueEnum};
 
+use self::aborted::AbortedFilter;
+use self::follow::follow;
 use super::CommandError;
 use super::fetched::{self, Record};
 use super::format::LineFormat;
+use super::moment::ago;
 use super::position::From;
-use super::progress::Progress;
+use super::progress::{Progress, note};
 use super::session::{self, BrokerAddress, failed};
-use crate::env::{self, Clock, SystemClock};
-use crate::kafka::client::{Client, FetchFrom, OffsetAt, Topics};
+use crate::kafka::client::{Client, ClientError, FetchFrom, OffsetAt, Topics};
 use crate::log::Isolation;
 use crate::log::scan::scan;
-use crate::types::{Offset, PartitionIndex, Timestamp};
+use crate::types::{Offset, PartitionIndex};
 
 /// Most bytes asked for at once.
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 
 /// How long the broker holds a fetch back when there is nothing new.
 const FETCH_WAIT: Duration = Duration::from_secs(5);
-
-/// Fetches that wait to be printed while following; a slow reader of the output slows the fetching.
-const FETCHES_AHEAD: usize = 4;
 
 /// What to read, and how to show it.
 #[derive(Clone, Debug, Args)]
@@ -43,8 +44,9 @@ pub struct ConsumeArguments {
     /// Only this partition; may be repeated
     #[arg(long = "partition", short, value_name = "N")]
     partitions: Vec<i32>,
-    /// Where to begin: beginning, end, an offset, -N for the last N records of each partition, @TIME for a time in
-    /// milliseconds since 1970 or as an age such as 30s, 15m, 2h, 7d
+    /// Where to begin: beginning (earliest), end (latest), an offset, -N for the last N offsets of
+    /// each partition, a time such as 2026-05-01T08:00:00Z or @MILLISECONDS, an age such as 15m, 2h,
+    /// 7d or PT15M
     #[arg(
         long,
         short,
@@ -56,13 +58,36 @@ pub struct ConsumeArguments {
     /// Stop after this many records
     #[arg(long, short, value_name = "N")]
     max: Option<u64>,
-    /// Go on with new records as they come
+    /// Which records of transactions to show
+    #[arg(long, alias = "isolation-level", value_name = "LEVEL", value_enum, default_value_t = IsolationName::Committed)]
+    isolation: IsolationName,
+    /// Go on with new records as they come, also after a restart of the broker
     #[arg(long, short = 'F')]
     follow: bool,
     #[command(flatten)]
     format: LineFormat,
     #[command(flatten)]
     address: BrokerAddress,
+}
+
+/// An isolation level by its Kafka name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum IsolationName {
+    /// Skip aborted transactions, and stop before the first open one
+    #[value(name = "read_committed", alias = "read-committed")]
+    Committed,
+    /// Show aborted and open transactions too
+    #[value(name = "read_uncommitted", alias = "read-uncommitted")]
+    Uncommitted,
+}
+
+impl IsolationName {
+    fn level(self) -> Isolation {
+        match self {
+            Self::Committed => Isolation::ReadCommitted,
+            Self::Uncommitted => Isolation::ReadUncommitted,
+        }
+    }
 }
 
 pub(super) fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -75,12 +100,24 @@ pub(super) async fn consume(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
-    let mut printer = Printer { arguments, out, left: arguments.max, progress: Progress::new() };
-    let mut positions = Vec::new();
+    let mut spans = Vec::new();
     for partition in partitions(&mut client, arguments).await? {
-        let span = span(&mut client, arguments, partition).await?;
-        let next = catch_up(&mut client, &mut printer, partition, span).await?;
-        positions.push((partition, next));
+        spans.push(span(&mut client, arguments, partition).await?);
+    }
+    check_start(arguments, &spans)?;
+    let progress = Progress::of_output();
+    let mut printer = Printer { arguments, out, left: arguments.max, progress };
+    let mut positions = Vec::new();
+    for span in &spans {
+        positions.push((span.partition, catch_up(&mut client, &mut printer, span).await?));
+        if span.end < span.log_end && !arguments.follow && printer.wants_more() {
+            printer.out.flush()?;
+            note(&format!(
+                "{}-{}: stopped before an open transaction at offset {}; --isolation \
+                 read_uncommitted shows the rest",
+                arguments.topic, span.partition, span.end
+            ));
+        }
     }
     printer.out.flush()?;
     if arguments.follow && printer.wants_more() {
@@ -107,48 +144,92 @@ async fn partitions(
     Ok(chosen.into_iter().map(PartitionIndex::new).collect())
 }
 
-/// Where to begin, and the end of the partition now.
+/// What to read of a partition.
+struct Span {
+    partition: PartitionIndex,
+    start: Offset,
+    /// The end of what is visible now.
+    end: Offset,
+    /// The end with open transactions.
+    log_end: Offset,
+}
+
 async fn span(
     client: &mut Client,
     arguments: &ConsumeArguments,
     partition: PartitionIndex,
-) -> Result<(Offset, Offset), CommandError> {
-    let topic = arguments.topic.as_str();
-    let now = SystemClock::default().wall();
-    let mut found = async |at| {
-        let listed = client.list_offset(topic, partition, at).await;
+) -> Result<Span, CommandError> {
+    let mut found = async |at, isolation| {
+        let listed = client.list_visible_offset(&arguments.topic, partition, at, isolation).await;
         listed.map(|listed| listed.offset.get()).map_err(|error| failed(&error))
     };
-    let end = found(OffsetAt::Latest).await?;
-    let first = found(OffsetAt::Earliest).await?;
+    let level = arguments.isolation.level();
+    // In this order, a record that arrives in between does not look like an open transaction.
+    let log_end = found(OffsetAt::Latest, Isolation::ReadUncommitted).await?;
+    let end = found(OffsetAt::Latest, level).await?;
+    let first = found(OffsetAt::Earliest, level).await?;
+    let log_end = log_end.max(end);
     let start = match arguments.from {
         From::Beginning => first,
         From::End => end,
-        From::Offset(offset) => offset.max(first),
+        From::Offset(offset) => offset.min(log_end).max(first),
         From::Last(count) => end.saturating_sub(count).max(first),
-        From::Time(time) => found(OffsetAt::Time(time)).await?,
-        From::Age(age) => {
-            let time = Timestamp::new(now.get().saturating_sub(age.as_millis() as i64));
-            found(OffsetAt::Time(time)).await?
-        }
+        From::Time(time) => found(OffsetAt::Time(time), level).await?,
+        From::Age(age) => found(OffsetAt::Time(ago(age)), level).await?,
     };
     // No record so late: begin at the end.
     let start = if start < 0 { end } else { start };
-    Ok((Offset::new(start), Offset::new(end)))
+    let [start, end, log_end] = [start, end, log_end].map(Offset::new);
+    Ok(Span { partition, start, end, log_end })
 }
 
-/// Prints from the start of the span to its end; where it stopped.
+/// Refuses an offset that is beyond the end of every partition.
+fn check_start(arguments: &ConsumeArguments, spans: &[Span]) -> Result<(), CommandError> {
+    let (From::Offset(offset), Some(longest)) =
+        (arguments.from, spans.iter().max_by_key(|span| span.log_end))
+    else {
+        return Ok(());
+    };
+    if offset <= longest.log_end.get() {
+        return Ok(());
+    }
+    Err(CommandError::Failed(format!(
+        "offset {offset} is out of range: {}-{} ends at {}, and no other partition that was asked for is longer",
+        arguments.topic, longest.partition, longest.log_end
+    )))
+}
+
+/// Prints from the start of the span to its end; the offset to go on from.
 async fn catch_up(
     client: &mut Client,
     printer: &mut Printer<'_>,
-    partition: PartitionIndex,
-    (mut next, end): (Offset, Offset),
+    span: &Span,
 ) -> Result<Offset, CommandError> {
-    while next < end && printer.wants_more() {
-        let fetched = fetch(client, &printer.arguments.topic, partition, next).await?;
-        next = printer.print(partition, &fetched, end)?;
+    let mut next = span.start;
+    while next < span.end && printer.wants_more() {
+        let fetched = fetch(client, printer.arguments, span.partition, next).await?;
+        printer.print(span.partition, &fetched, span.end)?;
+        next = fetched.next.min(span.end);
     }
     Ok(next)
+}
+
+/// Why a fetch gave no records.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+impl std::convert::From<FetchError> for CommandError {
+    fn from(error: FetchError) -> Self {
+        match error {
+            FetchError::Client(error) => failed(&error),
+            FetchError::Unreadable(text) => Self::Failed(text),
+        }
+    }
 }
 
 /// What a fetch brought, decoded.
@@ -160,80 +241,30 @@ struct Decoded {
 
 async fn fetch(
     client: &mut Client,
-    topic: &str,
+    arguments: &ConsumeArguments,
     partition: PartitionIndex,
     offset: Offset,
-) -> Result<Decoded, CommandError> {
+) -> Result<Decoded, FetchError> {
     let from = FetchFrom {
-        topic,
+        topic: &arguments.topic,
         partition,
         offset,
         wait: FETCH_WAIT,
         bytes_max: FETCH_BYTES,
-        isolation: Isolation::ReadUncommitted,
+        isolation: arguments.isolation.level(),
     };
-    let fetched = client.fetch(from).await.map_err(|error| failed(&error))?;
+    let (fetched, aborted) = client.fetch_with_aborted(from).await?;
+    let mut aborted = AbortedFilter::new(aborted);
     let mut decoded = Decoded { records: Vec::new(), bytes: 0, next: offset };
     for (_, stored) in scan(&fetched.records) {
-        let records = fetched::read(&stored).map_err(CommandError::Failed)?;
-        decoded.records.extend(records.into_iter().filter(|record| record.offset >= offset));
+        let records = fetched::read(&stored).map_err(FetchError::Unreadable)?;
+        if !stored.header().is_some_and(|header| aborted.is_aborted(&header)) {
+            decoded.records.extend(records.into_iter().filter(|record| record.offset >= offset));
+        }
         decoded.next = stored.last_offset().plus(1).max(decoded.next);
     }
     decoded.bytes = fetched.records.len() as u64;
     Ok(decoded)
-}
-
-/// Prints what comes to any of the partitions; each has a connection of its own, so that none waits for another.
-async fn follow(
-    printer: &mut Printer<'_>,
-    positions: Vec<(PartitionIndex, Offset)>,
-) -> Result<(), CommandError> {
-    let (sender, mut fetches) = mpsc::channel(FETCHES_AHEAD);
-    let mut tasks = Vec::new();
-    for (partition, next) in positions {
-        let (arguments, sender) = (printer.arguments.clone(), sender.clone());
-        tasks.push(env::spawn(follow_one(arguments, partition, next, sender)));
-    }
-    drop(sender);
-    let mut result = Ok(());
-    while result.is_ok() && printer.wants_more() {
-        let Some(fetched) = fetches.recv().await else { break };
-        result = fetched.and_then(|(partition, decoded)| {
-            printer.print(partition, &decoded, Offset::new(i64::MAX))?;
-            Ok(printer.out.flush()?)
-        });
-    }
-    tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    result
-}
-
-type Followed = Result<(PartitionIndex, Decoded), CommandError>;
-
-async fn follow_one(
-    arguments: ConsumeArguments,
-    partition: PartitionIndex,
-    mut next: Offset,
-    sender: mpsc::Sender<Followed>,
-) {
-    let mut client = match arguments.address.connect().await {
-        Ok(client) => client,
-        Err(error) => {
-            // Nobody is left to be told if the printer has gone.
-            let _ = sender.send(Err(error)).await;
-            return;
-        }
-    };
-    loop {
-        let fetched = fetch(&mut client, &arguments.topic, partition, next).await;
-        let ended = fetched.is_err();
-        if let Ok(decoded) = &fetched {
-            next = decoded.next;
-        }
-        let told = sender.send(fetched.map(|decoded| (partition, decoded))).await;
-        if ended || told.is_err() {
-            return;
-        }
-    }
 }
 
 /// The output, and how much of it is still wanted.
@@ -249,23 +280,23 @@ impl Printer<'_> {
         self.left != Some(0)
     }
 
-    /// Prints records below `end`; the offset to go on from.
+    /// Prints records below `end`.
     fn print(
         &mut self,
         partition: PartitionIndex,
         decoded: &Decoded,
         end: Offset,
-    ) -> Result<Offset, CommandError> {
+    ) -> Result<(), CommandError> {
         let mut printed = 0;
         for record in &decoded.records {
             if record.offset >= end || !self.wants_more() {
                 break;
             }
-            self.arguments.format.write(self.out, partition, record)?;
+            self.arguments.format.write(self.out, &self.arguments.topic, partition, record)?;
             self.left = self.left.map(|left| left - 1);
             printed += 1;
         }
         self.progress.add(printed, decoded.bytes);
-        Ok(decoded.next)
+        Ok(())
     }
 }

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
@@ -27,7 +29,8 @@ pub struct LineFormat {
     /// What a null key or value is printed as
     #[arg(long, value_name = "TEXT", default_value = "null")]
     null: String,
-    /// One JSON object a line, with everything; bytes that are no text are replaced
+    /// One JSON object a line, with everything; what is not UTF-8 is also given exactly, in
+    /// keyBase64, valueBase64 and headersBase64
     #[arg(long)]
     json: bool,
 }
@@ -51,11 +54,12 @@ impl LineFormat {
     pub(super) fn write(
         &self,
         out: &mut dyn Write,
+        topic: &str,
         partition: PartitionIndex,
         record: &Record,
     ) -> io::Result<()> {
         if self.json {
-            return writeln!(out, "{}", json(partition, record));
+            return writeln!(out, "{}", json(topic, partition, record));
         }
         for column in &self.print {
             self.write_column(*column, out, partition, record)?;
@@ -99,17 +103,36 @@ fn text(bytes: &Option<Vec<u8>>) -> Option<Cow<'_, str>> {
     bytes.as_deref().map(String::from_utf8_lossy)
 }
 
-fn json(partition: PartitionIndex, record: &Record) -> Value {
+fn is_binary(bytes: &Option<Vec<u8>>) -> bool {
+    bytes.as_deref().is_some_and(|bytes| str::from_utf8(bytes).is_err())
+}
+
+fn base64(bytes: &Option<Vec<u8>>) -> Option<String> {
+    bytes.as_deref().map(|bytes| STANDARD.encode(bytes))
+}
+
+fn json(topic: &str, partition: PartitionIndex, record: &Record) -> Value {
     let headers: Vec<Value> =
         record.headers.iter().map(|(name, value)| json!([name, text(value)])).collect();
-    json!({
+    let mut object = json!({
+        "topic": topic,
         "partition": partition.get(),
         "offset": record.offset.get(),
         "timestamp": record.timestamp.get(),
         "key": text(&record.key),
         "value": text(&record.value),
         "headers": headers,
-    })
+    });
+    for (name, bytes) in [("keyBase64", &record.key), ("valueBase64", &record.value)] {
+        if is_binary(bytes) {
+            object[name] = json!(base64(bytes));
+        }
+    }
+    if record.headers.iter().any(|(_, value)| is_binary(value)) {
+        let headers = record.headers.iter().map(|(name, value)| json!([name, base64(value)]));
+        object["headersBase64"] = headers.collect();
+    }
+    object
 }
 
 #[cfg(test)]
@@ -126,7 +149,7 @@ mod tests {
             headers: vec![("h".to_owned(), Some(b"1".to_vec())), ("n".to_owned(), None)],
         };
         let mut out = Vec::new();
-        format.write(&mut out, PartitionIndex::new(2), &record).expect("memory");
+        format.write(&mut out, "t", PartitionIndex::new(2), &record).expect("memory");
         String::from_utf8(out).expect("text")
     }
 
@@ -149,5 +172,22 @@ mod tests {
         assert_eq!(value["value"], "v");
         assert_eq!(value["headers"], json!([["h", "1"], ["n", null]]));
         assert_eq!(value["offset"], 5);
+        assert_eq!(value["topic"], "t");
+        assert!(!value.to_string().contains("Base64"));
+    }
+
+    #[test]
+    fn json_keeps_bytes_that_are_not_text() {
+        let record = Record {
+            offset: Offset::ZERO,
+            timestamp: Timestamp::new(9),
+            key: Some(vec![0x80]),
+            value: Some(vec![0xff, 0xfe]),
+            headers: vec![("h".to_owned(), Some(vec![0, 0xff])), ("n".to_owned(), None)],
+        };
+        let value = json("t", PartitionIndex::new(0), &record);
+        assert_eq!([&value["keyBase64"], &value["valueBase64"]], ["gA==", "//4="]);
+        assert_eq!(value["headersBase64"], json!([["h", "AP8="], ["n", null]]));
+        assert_eq!(value["value"], "\u{fffd}\u{fffd}");
     }
 }

@@ -23,6 +23,7 @@ mod spoken;
 mod table;
 #[cfg(test)]
 mod tests;
+mod text;
 mod topic;
 mod txn;
 

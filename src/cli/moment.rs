@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use crate::env::{Clock, SystemClock};
 use crate::types::Timestamp;
 
 const MOMENT: &str = "expected a date and time such as 2026-05-01T08:00:00, 2026-05-01T08:00:00.250Z or 2026-05-01T10:00+02:00; UTC unless it says otherwise";
-const DURATION: &str = "expected a duration such as PT15M, PT1H30M, P7D or P1DT12H";
+const DURATION: &str = "expected a duration such as 15m, 1h30m, 7d, PT15M or P1DT12H";
 
 const MILLIS_PER_DAY: i64 = 86_400_000;
 
@@ -14,9 +15,18 @@ pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
     parse_moment(text).map(Timestamp::new).ok_or_else(|| MOMENT.to_owned())
 }
 
-/// A duration of days, hours, minutes and seconds.
+/// A duration of days, hours, minutes and seconds: `P1DT12H`, `1d12h` or `@1d12h`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).ok_or_else(|| DURATION.to_owned())
+    let text = text.strip_prefix('@').unwrap_or(text);
+    let short = amounts(text, &[('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)]);
+    let short = short.filter(|_| !text.is_empty());
+    short.or_else(|| parse_duration(text)).ok_or_else(|| DURATION.to_owned())
+}
+
+/// The time so long before now, but not before 1970.
+pub(super) fn ago(age: Duration) -> Timestamp {
+    let millis = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+    Timestamp::new(SystemClock::default().wall().get().saturating_sub(millis).max(0))
 }
 
 /// The same in UTC, with milliseconds; what is no time stays a number.
@@ -65,7 +75,7 @@ fn split_zone(text: &str) -> Option<(&str, i64)> {
     let digits = zone[1..].replace(':', "");
     let (hours, minutes) = match digits.len() {
         2 => (digits.as_str(), "00"),
-        4 => digits.split_at(2),
+        4 => digits.split_at_checked(2)?,
         _ => return None,
     };
     let minutes = number(hours, 2, 0..=18)? * 60 + number(minutes, 2, 0..=59)?;
@@ -148,7 +158,7 @@ fn amounts(mut text: &str, units: &[(char, u64)]) -> Option<Duration> {
         let Some((amount, rest)) = text.split_once(*unit) else { continue };
         text = rest;
         let (whole, fraction) = match amount.split_once('.') {
-            Some((whole, fraction)) if *unit == 'S' => (whole, millis(fraction)?),
+            Some((whole, fraction)) if *seconds == 1 => (whole, millis(fraction)?),
             Some(_) => return None,
             None => (amount, 0),
         };
@@ -228,6 +238,7 @@ mod tests {
             "1777622950250",
             "20é6-05-01",
             "2026-05-01T10:00+é",
+            "2026-05-01T10:00+0é0",
         ] {
             assert_eq!(moment(text), Err(MOMENT.to_owned()), "{text}");
         }
@@ -241,6 +252,9 @@ mod tests {
             ("P7D", 604_800_000),
             ("P1DT12H", 129_600_000),
             ("PT0S", 0),
+            ("15m", 900_000),
+            ("@1d12h", 129_600_000),
+            ("1.5s", 1_500),
             ("PT1.5S", 1_500),
             ("P2DT3H4M5.006S", 183_845_006),
         ] {

@@ -1,4 +1,4 @@
-//! Which partition a record goes to: by its key as Kafka's default partitioner does, else round robin by batch.
+//! Which partition a record goes to: by its key, as the Java client's default partitioner does.
 
 /// Kafka's `Utils.murmur2`, a 32-bit MurmurHash2 with a fixed seed.
 fn murmur2(bytes: &[u8]) -> i32 {
@@ -21,7 +21,7 @@ fn murmur2(bytes: &[u8]) -> i32 {
     (hash ^ hash >> 15) as i32
 }
 
-/// The partition of a key among `count`, where any Kafka client would put it.
+/// The partition of a key among `count`, where the Java client would put it.
 pub(super) fn partition_of(key: &[u8], count: usize) -> usize {
     let positive = murmur2(key) & i32::MAX;
     positive.unsigned_abs() as usize % count.max(1)

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::moment::{duration, moment};
 use crate::types::Timestamp;
 
 /// Where to begin in each partition.
@@ -22,42 +23,33 @@ pub enum From {
     Age(Duration),
 }
 
-const EXPECTED: &str = "expected beginning, end, an offset, -N, @MILLISECONDS, or @ and an age such as 30s, 15m, 2h, 7d";
+const EXPECTED: &str = "expected beginning, end, an offset, -N, a time such as \
+    2026-05-01T08:00:00Z or @MILLISECONDS, or an age such as 30s, 15m, 2h, 7d or PT15M";
 
 impl FromStr for From {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
-            "beginning" => return Ok(Self::Beginning),
-            "end" => return Ok(Self::End),
+            "beginning" | "earliest" => return Ok(Self::Beginning),
+            "end" | "latest" => return Ok(Self::End),
             _ => {}
         }
         let parsed = if let Some(time) = text.strip_prefix('@') {
-            moment(time)
+            number(time)
+                .map(|millis| Self::Time(Timestamp::new(millis)))
+                .or_else(|| time_or_age(time))
         } else if let Some(count) = text.strip_prefix('-') {
             number(count).map(Self::Last)
         } else {
-            number(text).map(Self::Offset)
+            number(text).map(Self::Offset).or_else(|| time_or_age(text))
         };
         parsed.ok_or_else(|| EXPECTED.to_owned())
     }
 }
 
-fn moment(text: &str) -> Option<From> {
-    if let Some(millis) = number(text) {
-        return Some(From::Time(Timestamp::new(millis)));
-    }
-    let unit = match text.chars().last()? {
-        's' => 1,
-        'm' => 60,
-        'h' => 3_600,
-        'd' => 86_400,
-        _ => return None,
-    };
-    let count = number(&text[..text.len() - 1])?;
-    let seconds = count.unsigned_abs().checked_mul(unit)?;
-    Some(From::Age(Duration::from_secs(seconds)))
+fn time_or_age(text: &str) -> Option<From> {
+    moment(text).map(From::Time).or_else(|_| duration(text).map(From::Age)).ok()
 }
 
 /// Digits only: no sign, no blanks.
@@ -79,23 +71,33 @@ mod tests {
         assert_eq!(from("@1700000000000"), Ok(From::Time(Timestamp::new(1_700_000_000_000))));
         assert_eq!(from("@15m"), Ok(From::Age(Duration::from_secs(900))));
         assert_eq!(from("@7d"), Ok(From::Age(Duration::from_secs(604_800))));
+        assert_eq!((from("earliest"), from("latest")), (Ok(From::Beginning), Ok(From::End)));
+        for text in ["15m", "PT15M", "@PT15M"] {
+            assert_eq!(from(text), Ok(From::Age(Duration::from_secs(900))), "{text}");
+        }
+        for text in ["2023-11-14T22:13:20Z", "@2023-11-14T23:13:20+01:00"] {
+            assert_eq!(from(text), from("@1700000000000"), "{text}");
+        }
+    }
+
+    #[test]
+    fn no_text_makes_it_panic() {
+        use crate::env::{Random, SeededRandom};
+        let pieces =
+            ["2026-05-01", "T", "10:00", "+", "-", "@", "é", "0", "9999999999", "P", "d", "S", "."];
+        let random = SeededRandom::new(19);
+        for _ in 0..20_000 {
+            let piece = |_| pieces[random.next_u64() as usize % pieces.len()];
+            let text: String = (0..random.next_u64() % 8).map(piece).collect();
+            if let Ok(From::Time(time)) = text.parse() {
+                assert!(time.get() >= 0, "{text}");
+            }
+        }
     }
 
     #[test]
     fn anything_else_is_refused_with_what_is_possible() {
-        for text in [
-            "",
-            "-",
-            "@",
-            "@m",
-            "@-5m",
-            "--5",
-            "+5",
-            "5m",
-            "@5y",
-            "latest",
-            "@99999999999999999999d",
-        ] {
+        for text in ["", "-", "@", "@m", "@-5m", "--5", "+5", "@5y", "@99999999999999999999d"] {
             assert_eq!(text.parse::<From>(), Err(EXPECTED.to_owned()), "{text}");
         }
     }

@@ -3,32 +3,33 @@
 //! What one read of the input gives is sent at once, so a person who types sees each line go out, and a file goes in batches
 //! of the size of the buffer. One request is in flight at a time.
 
+mod parse;
+mod sender;
+
 use std::io::{self, BufRead, BufReader, Write};
 
-use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
+use self::parse::Parser;
+use self::sender::Sender;
 use super::CommandError;
 use super::fetched::Header;
-use super::partitioner::partition_of;
-use super::progress::Progress;
-use super::session::{self, BrokerAddress, failed};
+use super::progress::note;
+use super::session::{self, BrokerAddress};
+use super::spoken::counted;
+use super::text::{LineReader, Mode};
 use crate::config::Codec;
-use crate::env::{Clock, SystemClock};
-use crate::kafka::client::{self, Client, ProduceTo, Topics};
-use crate::log::builder::{BatchBuilder, BatchTemplate};
-use crate::log::compress::Compression;
-use crate::types::PartitionIndex;
+use crate::kafka::client;
 
 /// Bytes read from the input at once.
 const INPUT_BYTES: usize = 512 * 1024;
 
-/// Uncompressed bytes at which a batch is sent, below Kafka's default limit of a batch.
-const BATCH_BYTES: usize = 512 * 1024;
-
 /// What to produce, and where to.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+Each line is a record. Lines end with LF, CRLF or CR; UTF-16 and UTF-32 are converted to UTF-8, \
+and a byte order mark is dropped. If a line is refused, all lines before it are written.
+
 Examples:
   echo hello | highwater produce orders
   highwater produce orders < lines.txt
@@ -37,7 +38,7 @@ Examples:
 pub struct ProduceArguments {
     /// Topic to write to
     topic: String,
-    /// What stands between key and value in a line; lines are values only unless given
+    /// What stands between key and value in a line; lines are values only unless given. \t is a tab, \xNN a byte
     #[arg(long, short, value_name = "TEXT")]
     key_separator: Option<String>,
     /// A key or value that reads exactly so is null
@@ -46,7 +47,8 @@ pub struct ProduceArguments {
     /// A header of every record; without `=` its value is null; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
-    /// Write to this partition; otherwise keys decide as in any Kafka client, and lines without key go round
+    /// Write to this partition; otherwise keys are hashed as by the Java client (murmur2; kcat needs -X
+    /// partitioner=murmur2_random to agree), and lines without a key go round-robin
     #[arg(long, short, value_name = "N")]
     partition: Option<i32>,
     /// How to compress
@@ -55,6 +57,15 @@ pub struct ProduceArguments {
     /// What to wait for
     #[arg(long, short, value_enum, default_value_t = AcksName::All)]
     acks: AcksName,
+    /// Send bytes exactly as they are: only LF ends a line, and nothing is converted
+    #[arg(long, conflicts_with = "trim")]
+    raw: bool,
+    /// Remove whitespace around keys and values, and skip blank lines
+    #[arg(long)]
+    trim: bool,
+    /// Fail if the topic does not exist, even where the broker creates topics automatically
+    #[arg(long)]
+    no_create: bool,
     #[command(flatten)]
     address: BrokerAddress,
 }
@@ -131,128 +142,48 @@ pub(super) async fn produce(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut sender = Sender::open(arguments).await?;
-    let mut number = 0;
-    let mut unfinished = Vec::new();
-    loop {
-        let read = input.fill_buf()?;
-        if read.is_empty() {
-            break;
-        }
-        let length = read.len();
-        unfinished.extend_from_slice(read);
-        input.consume(length);
-        let whole = unfinished.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        for line in unfinished[..whole].split_inclusive(|byte| *byte == b'\n') {
-            number += 1;
-            sender.add(&line[..line.len() - 1], number).await?;
-        }
-        unfinished.drain(..whole);
-        sender.flush().await?;
-    }
-    if !unfinished.is_empty() {
-        sender.add(&unfinished, number + 1).await?;
-    }
-    sender.flush().await?;
+    let sent = send_all(arguments, input, &mut sender).await;
     sender.progress.finish();
-    writeln!(out, "{} records to {}", sender.progress.records(), arguments.topic)?;
-    Ok(())
+    let written =
+        format!("{} to {}", counted(sender.progress.records(), "record"), arguments.topic);
+    let Err((error, first_unwritten)) = sent else { return Ok(writeln!(out, "{written}")?) };
+    let mut text = format!("{error}\nwritten: {written}, every line before line {first_unwritten}");
+    if sender.first_unwritten.is_some() {
+        text.push_str("; after a failed request, some later lines may be written too");
+    }
+    Err(CommandError::Failed(text))
 }
 
-/// Null is `None`.
-type KeyValue<'l> = (Option<&'l [u8]>, Option<&'l [u8]>);
-
-/// Batches of each partition on their way to the broker.
-struct Sender<'a> {
-    arguments: &'a ProduceArguments,
-    client: Client,
-    clock: SystemClock,
-    partitions: Vec<PartitionIndex>,
-    batches: Vec<BatchBuilder>,
-    /// Place in `partitions` for records without a key.
-    current: usize,
-    progress: Progress,
-}
-
-impl<'a> Sender<'a> {
-    async fn open(arguments: &'a ProduceArguments) -> Result<Self, CommandError> {
-        let mut client = arguments.address.connect().await?;
-        let topic = arguments.topic.as_str();
-        let cluster =
-            client.describe(Topics::Named(&[topic])).await.map_err(|error| failed(&error))?;
-        let there: Vec<i32> =
-            cluster.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
-        let partitions: Vec<PartitionIndex> = match arguments.partition {
-            None => there.into_iter().map(PartitionIndex::new).collect(),
-            Some(one) if there.contains(&one) => vec![PartitionIndex::new(one)],
-            Some(one) => {
-                let count = there.len();
-                let text = format!("{topic} has {count} partitions, from 0: there is no {one}");
-                return Err(CommandError::Usage(text));
-            }
-        };
-        let batches = partitions.iter().map(|_| new_batch(arguments)).collect();
-        let (clock, progress) = (SystemClock::default(), Progress::new());
-        Ok(Self { arguments, client, clock, partitions, batches, current: 0, progress })
-    }
-
-    async fn add(&mut self, line: &[u8], number: u64) -> Result<(), CommandError> {
-        let (key, value) = self.split(line, number)?;
-        let place = match key {
-            Some(key) => partition_of(key, self.partitions.len()),
-            None => self.current,
-        };
-        let Some(batch) = self.batches.get_mut(place) else { return Ok(()) };
-        let headers = self.arguments.headers.iter();
-        let headers = headers.map(|(name, value)| (name.as_bytes(), value.as_deref()));
-        batch.append_with_headers(self.clock.wall(), key, value, headers);
-        if batch.len() >= BATCH_BYTES { self.send(place).await } else { Ok(()) }
-    }
-
-    /// Key and value of a line.
-    fn split<'l>(&self, line: &'l [u8], number: u64) -> Result<KeyValue<'l>, CommandError> {
-        let null = self.arguments.null.as_deref().map(str::as_bytes);
-        let part = |bytes: &'l [u8]| Some(bytes).filter(|bytes| Some(*bytes) != null);
-        let Some(separator) = self.arguments.key_separator.as_deref().filter(|s| !s.is_empty())
-        else {
-            return Ok((None, part(line)));
-        };
-        let mut windows = line.windows(separator.len());
-        let Some(at) = windows.position(|window| window == separator.as_bytes()) else {
-            let text = format!("line {number} has no '{separator}' between key and value");
-            return Err(CommandError::Failed(text));
-        };
-        Ok((part(&line[..at]), part(&line[at + separator.len()..])))
-    }
-
-    async fn flush(&mut self) -> Result<(), CommandError> {
-        for place in 0..self.batches.len() {
-            if !self.batches[place].is_empty() {
-                self.send(place).await?;
-            }
+/// An error comes with the number of the first line that is not written.
+async fn send_all(
+    arguments: &ProduceArguments,
+    input: &mut dyn BufRead,
+    sender: &mut Sender<'_>,
+) -> Result<(), (String, u64)> {
+    let mut reader = LineReader::new(if arguments.raw { Mode::Raw } else { Mode::Text });
+    let (mut parser, mut next_line) = (Parser::new(arguments), 1);
+    loop {
+        let read = input.fill_buf();
+        let read =
+            read.map_err(|error| (format!("reading the input failed: {error}"), next_line))?;
+        let (length, known) = (read.len(), reader.encoding());
+        let fed =
+            reader.feed(read).map_err(|error| format!("{error}; --raw sends bytes unchanged"));
+        input.consume(length);
+        if let (None, Some(encoding)) = (known, reader.encoding()) {
+            note(&format!("converting the input from {encoding} to UTF-8; --raw turns that off"));
         }
-        Ok(())
-    }
-
-    async fn send(&mut self, place: usize) -> Result<(), CommandError> {
-        let batch = std::mem::replace(&mut self.batches[place], new_batch(self.arguments));
-        let (count, bytes) = (u64::from(batch.count().unsigned_abs()), batch.len() as u64);
-        let encoded = batch.build()?;
-        let to = ProduceTo {
-            topic: &self.arguments.topic,
-            partition: self.partitions[place],
-            acks: self.arguments.acks.into(),
-        };
-        let sent = self.client.produce(to, Bytes::from(encoded)).await;
-        sent.map_err(|error| failed(&error))?;
-        self.progress.add(count, bytes);
-        if place == self.current {
-            self.current = (place + 1) % self.partitions.len().max(1);
+        let mut lines = Vec::new();
+        let parsed = reader.lines().try_for_each(|(number, line)| {
+            lines.extend(parser.parse(number, line)?);
+            next_line = number + 1;
+            Ok(())
+        });
+        let sent = sender.send(&lines).await;
+        sent.map_err(|error| (error.to_string(), sender.first_unwritten.unwrap_or(next_line)))?;
+        parsed.and(fed).map_err(|error| (error, next_line))?;
+        if length == 0 {
+            return Ok(());
         }
-        Ok(())
     }
-}
-
-fn new_batch(arguments: &ProduceArguments) -> BatchBuilder {
-    let compression = Compression::default_of(arguments.codec.into());
-    BatchBuilder::new(BatchTemplate { compression, ..BatchTemplate::default() })
 }

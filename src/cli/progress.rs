@@ -3,9 +3,17 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-use crate::env::{Clock, SystemClock};
+use super::spoken::counted;
+use crate::env::{Clock, SystemClock, is_standard_output_stored};
 
 const EVERY: Duration = Duration::from_millis(500);
+
+/// Writes a line to standard error, in place of a progress line if there is one.
+pub(super) fn note(text: &str) {
+    let clear = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
+    // The command goes on if nobody reads standard error.
+    let _ = writeln!(io::stderr(), "{clear}{text}");
+}
 
 /// Counts records and bytes, and shows both now and then.
 #[derive(Debug)]
@@ -18,12 +26,22 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// For reading standard input; hidden while a person types it.
+    pub fn of_input() -> Self {
+        Self::new(!io::stdin().is_terminal())
+    }
+
+    /// For writing standard output; hidden if that may appear on the same terminal.
+    pub fn of_output() -> Self {
+        Self::new(is_standard_output_stored())
+    }
+
     /// Shows nothing unless standard error is a terminal.
-    pub fn new() -> Self {
+    fn new(is_wanted: bool) -> Self {
         Self {
             clock: SystemClock::default(),
             shown: None,
-            visible: io::stderr().is_terminal(),
+            visible: is_wanted && io::stderr().is_terminal(),
             records: 0,
             bytes: 0,
         }
@@ -56,14 +74,14 @@ impl Progress {
     fn draw(&self, now: Duration) {
         let megabytes = self.bytes as f64 / 1e6;
         let rate = megabytes / now.as_secs_f64().max(1e-3);
-        let records = self.records;
-        let line = format!("\r\x1b[K{records} records, {megabytes:.0} MB, {rate:.0} MB/s");
+        let records = counted(self.records, "record");
+        let line = format!("\r\x1b[K{records}, {megabytes:.0} MB, {rate:.0} MB/s");
         let _ = io::stderr().write_all(line.as_bytes());
     }
 }
 
-impl Default for Progress {
-    fn default() -> Self {
-        Self::new()
+impl Drop for Progress {
+    fn drop(&mut self) {
+        self.finish();
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::CommandError;
+use super::table::printable;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, Connect};
 
@@ -15,7 +16,7 @@ const CLIENT_ID: &str = "highwater-cli";
 /// Where the broker is.
 #[derive(Clone, Debug, Args)]
 pub struct BrokerAddress {
-    /// The broker to talk to, host:port
+    /// The broker to talk to, host:port; of several separated by commas, the first that responds
     #[arg(
         long,
         short,
@@ -34,9 +35,13 @@ pub struct BrokerAddress {
 impl BrokerAddress {
     /// A new connection.
     pub async fn connect(&self) -> Result<Client, CommandError> {
+        self.try_connect().await.map_err(|error| failed(&error))
+    }
+
+    pub(super) async fn try_connect(&self) -> Result<Client, ClientError> {
         let timeout = Duration::from_secs(self.timeout);
         let connect = Connect { address: &self.broker, client_id: CLIENT_ID, timeout };
-        Client::connect(connect).await.map_err(|error| failed(&error))
+        Client::connect(connect).await
     }
 }
 
@@ -50,9 +55,16 @@ where
 
 /// The error of a command, with what to do about it where that is known.
 pub(super) fn failed(error: &ClientError) -> CommandError {
+    let text = match error {
+        ClientError::Broker { what, code: ErrorCode::UnknownTopicOrPartition, .. } => {
+            format!("{what}: no such topic or partition")
+        }
+        _ => error.to_string(),
+    };
+    let text = printable(&text);
     CommandError::Failed(match advice(error) {
-        Some(advice) => format!("{error}\n{advice}"),
-        None => error.to_string(),
+        Some(advice) => format!("{text}\n{advice}"),
+        None => text.into_owned(),
     })
 }
 
@@ -64,7 +76,10 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         ClientError::Timeout { .. } => {
             Some("It may be busy, or no Kafka broker; --timeout SECONDS waits longer.")
         }
-        ClientError::Closed { .. } | ClientError::Malformed { .. } => {
+        ClientError::Closed { .. } => Some(
+            "Has it stopped, or is it not a Kafka listener without TLS and without authentication?",
+        ),
+        ClientError::Malformed { .. } => {
             Some("Is it a Kafka listener without TLS and without authentication?")
         }
         ClientError::Broker { code, .. } => advice_on(*code),

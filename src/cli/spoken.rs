@@ -22,9 +22,26 @@ pub(super) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// A size in binary units, as one word: `512B`, `1.5GiB`.
+pub(super) fn sized(bytes: i64) -> String {
+    let (mut size, mut unit) = (bytes as f64, None);
+    for next in ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] {
+        if size >= 1023.95 {
+            (size, unit) = (size / 1024.0, Some(next));
+        }
+    }
+    unit.map_or_else(|| format!("{bytes}B"), |unit| format!("{size:.1}{unit}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_have_the_largest_unit_that_fits() {
+        let sizes = [0, 1023, 1024, (1 << 20) - 1, 3 << 29, i64::MAX].map(sized);
+        assert_eq!(sizes, ["0B", "1023B", "1.0KiB", "1.0MiB", "1.5GiB", "8.0EiB"]);
+    }
 
     #[test]
     fn durations_show_what_matters_of_them() {

@@ -16,6 +16,7 @@ mod private_file;
 mod process;
 mod random;
 mod shutdown;
+mod standard_output;
 mod tasks;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ pub use process::{
 };
 pub use random::{Random, SeededRandom, SystemRandom};
 pub use shutdown::Shutdown;
+pub(crate) use standard_output::is_standard_output_stored;
 pub use tasks::{give_way, lower_thread_priority, spawn, spawn_blocking, spawn_thread};
 
 /// The seams of one broker; cheap to clone.

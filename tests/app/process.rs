@@ -70,9 +70,24 @@ impl Process {
         Self::start_as(shell, directory, variables)
     }
 
-    fn start_as(mut command: Command, directory: &Path, variables: &[(&str, &str)]) -> Self {
+    /// As [`Process::start`], on a given address.
+    #[allow(dead_code, reason = "each test uses a part of it")]
+    pub(crate) fn start_on(directory: &Path, address: &str) -> Self {
+        Self::spawn(command(), directory, &[("RUST_LOG", "error")], address)
+    }
+
+    fn start_as(command: Command, directory: &Path, variables: &[(&str, &str)]) -> Self {
+        Self::spawn(command, directory, variables, "127.0.0.1:0")
+    }
+
+    fn spawn(
+        mut command: Command,
+        directory: &Path,
+        variables: &[(&str, &str)],
+        address: &str,
+    ) -> Self {
         let mut child = command
-            .args(["--listen", "127.0.0.1:0", "--data-dir"])
+            .args(["--listen", address, "--data-dir"])
             .arg(directory)
             .envs(variables.iter().copied())
             .stdout(Stdio::piped())

@@ -7,13 +7,14 @@ use clap::{Args, Subcommand};
 
 use super::CommandError;
 use super::session::{self, BrokerAddress, failed};
-use super::table::Table;
+use super::spoken::sized;
+use super::table::{Table, printable};
 use crate::kafka::client::{LogDirDescription, PlacedPartition, Topics};
 
 /// What to do with log directories.
 #[derive(Debug, Subcommand)]
 pub enum DirsCommand {
-    /// List the log directories with their room and what they hold
+    /// List the log directories with their size and free space
     List(ListArguments),
     /// Show which partition lies where, and how far moves are
     #[command(
@@ -34,6 +35,9 @@ Examples:
 /// Of which broker.
 #[derive(Debug, Args)]
 pub struct ListArguments {
+    /// Show sizes as exact numbers of bytes
+    #[arg(long)]
+    bytes: bool,
     #[command(flatten)]
     address: BrokerAddress,
 }
@@ -78,6 +82,7 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
     let directories = described(&arguments.address).await?;
     let mut table =
         Table::new(["state", "partitions", "moving in", "bytes", "usable", "total", "directory"]);
+    let size = |bytes: i64| if arguments.bytes { bytes.to_string() } else { sized(bytes) };
     for directory in &directories {
         let (copies, held): (Vec<_>, Vec<_>) =
             directory.partitions.iter().partition(|partition| partition.is_future);
@@ -87,9 +92,9 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
             state.to_owned(),
             held.len().to_string(),
             copies.len().to_string(),
-            bytes.to_string(),
-            text(directory.usable_bytes),
-            text(directory.total_bytes),
+            size(bytes),
+            directory.usable_bytes.map(size).unwrap_or_default(),
+            directory.total_bytes.map(size).unwrap_or_default(),
             directory.path.clone(),
         ]);
     }
@@ -138,7 +143,7 @@ async fn begin_moves(arguments: &MoveArguments, out: &mut dyn Write) -> Result<(
     let moved = client.move_partitions(topic, &partitions, &arguments.to).await;
     moved.map_err(|error| failed(&error))?;
     for partition in partitions {
-        writeln!(out, "{topic}-{partition} moves to {}", arguments.to)?;
+        writeln!(out, "{topic}-{partition} moves to {}", printable(&arguments.to))?;
     }
     Ok(())
 }
@@ -146,8 +151,4 @@ async fn begin_moves(arguments: &MoveArguments, out: &mut dyn Write) -> Result<(
 async fn described(address: &BrokerAddress) -> Result<Vec<LogDirDescription>, CommandError> {
     let mut client = address.connect().await?;
     client.describe_log_dirs().await.map_err(|error| failed(&error))
-}
-
-fn text(bytes: Option<i64>) -> String {
-    bytes.map(|bytes| bytes.to_string()).unwrap_or_default()
 }

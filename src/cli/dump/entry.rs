@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::cli::moment;
+use crate::cli::table::printable;
 use crate::types::Timestamp;
 
 /// A batch, a record, an entry of an index, a line of a checkpoint.
@@ -95,7 +96,7 @@ impl Entry {
     pub fn text(&self) -> String {
         let mut line = format!("{}{}", "  ".repeat(self.depth), self.kind);
         for field in self.fields.iter().filter(|field| field.in_text) {
-            line.push_str(&format!(" {}={}", field.name, text(&field.value)));
+            line.push_str(&format!(" {}={}", field.name, printable(&text(&field.value))));
         }
         line
     }

@@ -6,6 +6,9 @@ use super::DumpArguments;
 use super::entry::Entry;
 use super::paths::Found;
 use crate::cli::CommandError;
+use crate::cli::progress::note;
+use crate::cli::spoken::counted;
+use crate::cli::table::printable;
 
 /// So many problems of one file are listed; the others are counted.
 const LISTED_MAX: u64 = 20;
@@ -69,7 +72,7 @@ impl<'a> Output<'a> {
             writeln!(
                 self.out,
                 "{}:{}",
-                self.file,
+                printable(&self.file),
                 head.text().trim_start_matches(' ').trim_start_matches(head.kind)
             )
         }
@@ -113,7 +116,12 @@ impl<'a> Output<'a> {
     /// An error if anything is wrong, so that the exit code says so.
     pub fn finish(self, files: usize) -> Result<(), CommandError> {
         match self.problems {
-            0 => Ok(()),
+            0 => {
+                if self.only_problems {
+                    note(&format!("no problems in {}", counted(files as u64, "file")));
+                }
+                Ok(())
+            }
             1 => Err(CommandError::Failed(format!("1 problem in {files} files"))),
             problems => Err(CommandError::Failed(format!("{problems} problems in {files} files"))),
         }

@@ -1,6 +1,18 @@
-//! Offsets as lines of text, as Kafka's tool reads and writes them: `topic,partition,offset`, or with the group in front.
+//! Offsets as lines of text, as Kafka's tool reads and writes them: `topic,partition,offset`, or
+//! with the group in front.
+//!
+//! Files that went through a spreadsheet or an editor are read too: other encodings and line ends,
+//! semicolons or tabs, a header that names the columns, empty rows and columns, `#` comments.
 
+use std::collections::HashSet;
+
+use crate::cli::table::printable;
+use crate::cli::text::{LineReader, Mode};
 use crate::types::PartitionIndex;
+
+const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
+
+const EXPECTED: &str = "expected topic,partition,offset";
 
 /// One line of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,41 +25,113 @@ pub(super) struct Entry {
     pub(super) offset: i64,
 }
 
-/// The entries of a file that are about `group`: lines of three fields, and those of four that name it. What is wrong, with
-/// its line, if a line is neither.
+/// Which field holds what.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Columns {
+    count: usize,
+    group: Option<usize>,
+    /// Topic, partition, offset.
+    entry: [usize; 3],
+}
+
+/// The text of a file, with LF as line end.
+pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let (mut reader, mut text) = (LineReader::new(Mode::Text), String::new());
+    for piece in [bytes, &[]] {
+        reader.feed(piece).map_err(|error| error.to_string())?;
+        for (number, line) in reader.lines() {
+            let invalid = |_| format!("line {number} is not UTF-8: save the file as UTF-8");
+            text.push_str(str::from_utf8(line).map_err(invalid)?);
+            text.push('\n');
+        }
+    }
+    Ok(text)
+}
+
+/// The entries of a file that are about `group`: all if the file names no groups. The error names
+/// the line that cannot be read.
 pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
-    let mut entries: Vec<Entry> = Vec::new();
+    let (mut entries, mut seen, mut columns) = (Vec::new(), HashSet::new(), None);
     for (index, line) in text.lines().enumerate() {
-        let at = |what: &str| format!("line {}: {what}", index + 1);
-        if line.trim().is_empty() {
+        let at = |what: &str| format!("line {}: {}", index + 1, printable(what));
+        let is_comment = line.trim_start().starts_with('#') && !line.starts_with(group);
+        if is_comment || index == 0 && line.starts_with("sep=") && line.len() == "sep=;".len() {
             continue;
         }
         let fields = fields(line).ok_or_else(|| at("a quote is not closed"))?;
-        let fields: Vec<&str> = fields.iter().map(|field| field.trim()).collect();
-        let [topic, partition, offset] = match fields[..] {
-            [topic, partition, offset] => [topic, partition, offset],
-            [name, topic, partition, offset] if name == group => [topic, partition, offset],
-            [_, _, _, _] => continue,
-            _ => return Err(at("expected topic,partition,offset")),
-        };
-        let partition = number(partition).and_then(|index| i32::try_from(index).ok());
-        let partition = partition.ok_or_else(|| at("the partition is no number"))?;
-        let offset = number(offset).ok_or_else(|| at("the offset is no number"))?;
-        let partition = PartitionIndex::new(partition);
-        if entries.iter().any(|entry| entry.topic == topic && entry.partition == partition) {
-            return Err(at(&format!("{topic}-{partition} is there twice")));
+        if fields.is_empty() {
+            continue;
         }
-        entries.push(Entry { topic: topic.to_owned(), partition, offset });
+        if let Some(named) = Columns::of_header(&fields) {
+            columns = Some(named);
+            continue;
+        }
+        // All lines have one form, so that `t,0,1,000` is not taken for a line of another group.
+        columns = columns.or_else(|| Columns::of_count(fields.len()));
+        let columns = columns.filter(|columns| columns.count == fields.len());
+        let columns = columns.ok_or_else(|| at(EXPECTED))?;
+        let entry = columns.entry(&fields).map_err(at)?;
+        if columns.group.is_some_and(|column| fields[column] != group) {
+            continue;
+        }
+        if !seen.insert((entry.topic.clone(), entry.partition)) {
+            return Err(at(&format!("{}-{} is there twice", entry.topic, entry.partition)));
+        }
+        entries.push(entry);
     }
     Ok(entries)
+}
+
+impl Columns {
+    fn of_count(count: usize) -> Option<Self> {
+        match count {
+            3 => Some(Self { count, group: None, entry: [0, 1, 2] }),
+            4 => Some(Self { count, group: Some(0), entry: [1, 2, 3] }),
+            _ => None,
+        }
+    }
+
+    fn of_header(fields: &[String]) -> Option<Self> {
+        let column = |name: &str| fields.iter().position(|field| field.eq_ignore_ascii_case(name));
+        let entry = [column("topic")?, column("partition")?, column("offset")?];
+        Some(Self { count: fields.len(), group: column("group"), entry })
+    }
+
+    fn entry(self, fields: &[String]) -> Result<Entry, &'static str> {
+        let [topic, partition, offset] = self.entry.map(|column| fields[column].as_str());
+        let partition = number(partition).and_then(|index| i32::try_from(index).ok());
+        let partition = PartitionIndex::new(partition.ok_or("the partition is no number")?);
+        let offset = number(offset).ok_or("the offset is no number")?;
+        Ok(Entry { topic: topic.to_owned(), partition, offset })
+    }
 }
 
 fn number(text: &str) -> Option<i64> {
     text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Fields between commas; one in double quotes may hold commas, and quotes written twice. `None` if a quote stays open.
+/// The trimmed fields of a line, without empty columns around them; `None` if a quote stays open.
 fn fields(line: &str) -> Option<Vec<String>> {
+    let mut split = Vec::new();
+    for delimiter in DELIMITERS {
+        split = split_at(line, delimiter)?;
+        if split.len() >= 3 {
+            break;
+        }
+    }
+    let mut fields: Vec<String> = split.iter().map(|field| field.trim().to_owned()).collect();
+    let Some(first) = fields.iter().position(|field| !field.is_empty()) else {
+        return Some(Vec::new());
+    };
+    fields.drain(..first);
+    while fields.len() > 3 && fields.last().is_some_and(String::is_empty) {
+        fields.pop();
+    }
+    Some(fields)
+}
+
+/// A field in double quotes may hold the delimiter, and quotes written twice.
+fn split_at(line: &str, delimiter: char) -> Option<Vec<String>> {
     let mut fields = vec![String::new()];
     let mut quoted = false;
     let mut characters = line.chars().peekable();
@@ -59,7 +143,7 @@ fn fields(line: &str) -> Option<Vec<String>> {
                 field.push('"');
             }
             '"' => quoted = !quoted,
-            ',' if !quoted => fields.push(String::new()),
+            _ if character == delimiter && !quoted => fields.push(String::new()),
             other => field.push(other),
         }
     }
@@ -86,10 +170,42 @@ mod tests {
     }
 
     #[test]
+    fn what_a_spreadsheet_or_an_editor_saves_is_read() {
+        let utf_16 = "\u{feff}t\t0\t5\r\nu\t1\t7".encode_utf16().flat_map(u16::to_le_bytes);
+        for bytes in [
+            &utf_16.collect::<Vec<u8>>()[..],
+            b"\xef\xbb\xbft,0,5\ru,1,7\r",
+            b"sep=;\nt;0;5\n;;\nu;1;7\n",
+            b"# before the release\n t , 0 , 5 ,,\n,u,1,7",
+            b"Offset,Topic,Partition,Group\n5,t,0,g\n6,t,0,other\n7,u,1,g\n",
+        ] {
+            let entries = decode(bytes).and_then(|text| read(&text, "g"));
+            assert_eq!(entries, Ok(vec![entry("t", 0, 5), entry("u", 1, 7)]), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn any_text_gives_entries_or_names_a_line() {
+        use crate::env::{Random, SeededRandom};
+        let pieces =
+            [",", ",", ";", "\"", "\n", "1", "é", "g", "#", "topic,partition,offset", "t,0,"];
+        let random = SeededRandom::new(19);
+        for _ in 0..10_000 {
+            let piece = |_| pieces[random.next_u64() as usize % pieces.len()];
+            let text: String = (0..random.next_u64() % 12).map(piece).collect();
+            match read(&text, "g") {
+                Ok(entries) => assert!(entries.len() <= text.lines().count()),
+                Err(error) => assert!(error.starts_with("line "), "{text:?}"),
+            }
+        }
+    }
+
+    #[test]
     fn a_wrong_line_is_named() {
         for (text, error) in [
             ("t,0\n", "line 1: expected topic,partition,offset"),
             ("t,0,1\ng,t,0,1,5\n", "line 2: expected topic,partition,offset"),
+            ("t,0,1\nt,1,1,000\n", "line 2: expected topic,partition,offset"),
             ("t,x,1\n", "line 1: the partition is no number"),
             ("t,-1,1\n", "line 1: the partition is no number"),
             ("t,99999999999,1\n", "line 1: the partition is no number"),

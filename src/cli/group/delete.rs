@@ -8,7 +8,7 @@ use super::lag::Named;
 use super::scope::TopicScope;
 use crate::cli::CommandError;
 use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::table::Table;
+use crate::cli::table::{Table, printable};
 use crate::kafka::client::{Client, PartitionOutcome};
 
 /// Which groups.
@@ -40,7 +40,7 @@ pub(super) async fn delete(
     let mut client = arguments.address.connect().await?;
     for group in &arguments.groups {
         client.delete_group(group).await.map_err(|error| failed(&error))?;
-        writeln!(out, "deleted {group}")?;
+        writeln!(out, "deleted {}", printable(group))?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use super::lag::{self, Ends, Named};
 use crate::cli::CommandError;
 use crate::cli::session::{BrokerAddress, failed};
 use crate::cli::spoken::spoken;
-use crate::cli::table::Table;
+use crate::cli::table::{Table, printable};
 use crate::kafka::client::{Client, Coordinated, GroupDescription, GroupMember, GroupType};
 use crate::types::Offset;
 
@@ -134,7 +134,7 @@ fn headline(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
         count => format!("{count} members"),
     };
     let kind = type_name(group.group_type);
-    writeln!(out, "{}  {kind}  {}  {members}", group.group, group.state)
+    writeln!(out, "{}  {kind}  {}  {members}", printable(&group.group), group.state)
 }
 
 async fn offsets(

@@ -12,10 +12,10 @@ use super::lag::{self, Named};
 use super::plan::{Place, Planned, Target, plan};
 use super::scope::TopicScope;
 use crate::cli::CommandError;
-use crate::cli::moment::{duration, moment};
+use crate::cli::moment::{ago, duration, moment};
 use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::table::Table;
-use crate::env::{Clock, Disk, FileSystem, SystemClock};
+use crate::cli::table::{Table, printable};
+use crate::env::{Disk, FileSystem};
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, CommittedOffset, Coordinated, OffsetAt, Topics};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
@@ -36,6 +36,9 @@ pub struct ResetArguments {
     /// Do it; without this the command only shows what it would do
     #[arg(long)]
     execute: bool,
+    /// Only show what would be done; this is the default
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
     /// Print topic,partition,offset instead of a table, as --from-file reads it
     #[arg(long)]
     export: bool,
@@ -61,7 +64,7 @@ struct Goal {
     /// So many records on, or back
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
-    /// To the first record that is no older (ISO 8601, such as PT15M)
+    /// To the first record that is no older (such as 15m, 1h30m or PT15M)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     by_duration: Option<Duration>,
     /// To what is committed: to pin it within the log, or to export it
@@ -75,11 +78,6 @@ struct Goal {
 impl Goal {
     /// The time that it names, if it names one.
     fn time(&self) -> Option<Timestamp> {
-        let ago = |age: Duration| {
-            let millis = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-            let now = SystemClock::default().wall().get();
-            Timestamp::new(now.saturating_sub(millis).max(0))
-        };
         self.to_datetime.or_else(|| self.by_duration.map(ago))
     }
 
@@ -130,12 +128,13 @@ fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, CommandError> {
     let name = path.display();
     let bytes = Disk.read(path).map_err(|e| CommandError::Failed(format!("{name}: {e}")))?;
     let bytes = bytes.ok_or_else(|| CommandError::Usage(format!("{name}: no such file")))?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| CommandError::Usage(format!("{name} is no text in UTF-8")))?;
-    let entries =
-        csv::read(&text, group).map_err(|what| CommandError::Usage(format!("{name}: {what}")))?;
+    let entries = csv::decode(&bytes).and_then(|text| csv::read(&text, group));
+    let entries = entries.map_err(|what| CommandError::Usage(format!("{name}: {what}")))?;
     if entries.is_empty() {
-        return Err(CommandError::Usage(format!("{name} says nothing about group {group}")));
+        return Err(CommandError::Usage(format!(
+            "{name} says nothing about group {}",
+            printable(group)
+        )));
     }
     Ok(entries)
 }
@@ -150,6 +149,7 @@ async fn check_inactive(client: &mut Client, group: &str) -> Result<(), CommandE
             let (state, count) = (described.state, described.members.len());
             let members =
                 if count == 1 { "1 member".to_owned() } else { format!("{count} members") };
+            let group = printable(group);
             Err(CommandError::Failed(format!(
                 "group {group} is {state} with {members}: its offsets can be reset once they have left"
             )))
@@ -164,7 +164,7 @@ async fn scope(
     arguments: &ResetArguments,
     committed: &BTreeMap<Named, Offset>,
 ) -> Result<BTreeSet<Named>, CommandError> {
-    let group = &arguments.group;
+    let group = printable(&arguments.group);
     if arguments.all_topics {
         if committed.is_empty() {
             let text = format!("group {group} has committed no offsets: name topics with --topic");
@@ -204,7 +204,7 @@ async fn places(
     let ends = lag::ends(client, &partitions).await?;
     let place = |named: Named| {
         let Some(ends) = ends.get(&named) else {
-            let (topic, partition) = named;
+            let (topic, partition) = (printable(&named.0), named.1);
             return Err(CommandError::Failed(format!("{topic}-{partition} does not exist")));
         };
         let committed = committed.get(&named).copied();

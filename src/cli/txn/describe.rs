@@ -9,6 +9,7 @@ use super::since;
 use crate::cli::CommandError;
 use crate::cli::session::{BrokerAddress, failed};
 use crate::cli::spoken::spoken;
+use crate::cli::table::printable;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::TransactionDescription;
 use crate::types::Timestamp;
@@ -38,6 +39,7 @@ pub(super) async fn describe(
 fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write) -> io::Result<()> {
     let TransactionDescription { id, state, producer, timeout_ms, start, partitions } = described;
     let timeout = Duration::from_millis(u64::try_from(*timeout_ms).unwrap_or(0));
+    let id = printable(id);
     writeln!(out, "{id}  {state}  {producer}  timeout {}", spoken(timeout))?;
     let Some(start) = start else { return Ok(()) };
     let (began, what) = (spoken(since(*start, now)), if is_open(state) { "open" } else { "last" });

@@ -104,11 +104,26 @@ pub struct NewTopic<'a> {
     pub validate_only: bool,
 }
 
+/// Whether a metadata request may create the topics that it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AutoCreate {
+    Allowed,
+    Refused,
+}
+
 impl Client {
     /// Describes the cluster and the topics asked for, without creating any. A topic that does not exist is an error.
     pub async fn describe(
         &mut self,
         topics: Topics<'_>,
+    ) -> Result<ClusterDescription, ClientError> {
+        self.metadata(topics, AutoCreate::Refused).await
+    }
+
+    pub(super) async fn metadata(
+        &mut self,
+        topics: Topics<'_>,
+        auto_create: AutoCreate,
     ) -> Result<ClusterDescription, ClientError> {
         let named = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = match topics {
@@ -116,8 +131,9 @@ impl Client {
             Topics::None => Some(Vec::new()),
             Topics::Named(names) => Some(names.iter().map(named).collect()),
         };
-        let request =
-            MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
+        let request = MetadataRequest::default()
+            .with_topics(topics)
+            .with_allow_auto_topic_creation(auto_create == AutoCreate::Allowed);
         let answer = self.link.call(&request, METADATA_VERSION).await?;
         describe(answer)
     }

@@ -1,5 +1,6 @@
 //! Records: produce, fetch, offsets.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,10 +11,10 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
 use super::admin::topic_name;
-use super::patience::Patience;
+use super::patience::{Patience, passes};
 use super::{Client, ClientError};
 use crate::log::Isolation;
-use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 
 /// The last version that names topics by name.
 const PRODUCE_VERSION: i16 = 12;
@@ -73,6 +74,9 @@ pub struct Fetched {
     /// First offset there is.
     pub log_start: Offset,
 }
+
+/// Producer and first offset of the aborted transactions in a fetch response.
+type Aborted = Vec<(ProducerId, Offset)>;
 
 /// A point in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,32 +147,74 @@ impl Client {
         to: ProduceTo<'_>,
         batch: Bytes,
     ) -> Result<Offset, ClientError> {
-        let data = PartitionProduceData::default()
-            .with_index(to.partition.get())
-            .with_records(Some(batch));
-        let topic = TopicProduceData::default()
-            .with_name(topic_name(to.topic))
-            .with_partition_data(vec![data]);
+        let mut results = self.produce_request(to.topic, to.acks, &[(to.partition, batch)]).await?;
+        results.pop().expect("there is a result for each batch")
+    }
+
+    /// Appends one batch to each of some partitions; the results are in the same order.
+    pub(crate) async fn produce_all(
+        &mut self,
+        topic: &str,
+        acks: Acks,
+        batches: &[(PartitionIndex, Bytes)],
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        let results = self.produce_request(topic, acks, batches).await?;
+        let (mut outcomes, mut has_failed) = (Vec::with_capacity(batches.len()), false);
+        for ((partition, batch), mut result) in batches.iter().zip(results) {
+            if !has_failed && result.as_ref().is_err_and(|error| error.code().is_some_and(passes)) {
+                let to = ProduceTo { topic, partition: *partition, acks };
+                result = self.produce(to, batch.clone()).await;
+                has_failed = result.is_err();
+            }
+            outcomes.push(result.map(drop));
+        }
+        Ok(outcomes)
+    }
+
+    async fn produce_request(
+        &mut self,
+        topic: &str,
+        acks: Acks,
+        batches: &[(PartitionIndex, Bytes)],
+    ) -> Result<Vec<Result<Offset, ClientError>>, ClientError> {
+        let data = batches.iter().map(|(partition, batch)| {
+            let data = PartitionProduceData::default().with_index(partition.get());
+            data.with_records(Some(batch.clone()))
+        });
+        let data = TopicProduceData::default()
+            .with_name(topic_name(topic))
+            .with_partition_data(data.collect());
         let request = ProduceRequest::default()
-            .with_acks(to.acks.number())
+            .with_acks(acks.number())
             .with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32)
-            .with_topic_data(vec![topic]);
-        if to.acks == Acks::None {
+            .with_topic_data(vec![data]);
+        if acks == Acks::None {
             self.link.send(&request, PRODUCE_VERSION).await?;
-            return Ok(Offset::NONE);
+            return Ok(batches.iter().map(|_| Ok(Offset::NONE)).collect());
         }
         let answer = self.link.call_within(&request, PRODUCE_VERSION, PRODUCE_TIMEOUT).await?;
-        let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        let Some(result) = result else {
-            return Err(self.link.malformed("the answer names no partition"));
+        let results = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let results: HashMap<i32, _> = results.map(|result| (result.index, result)).collect();
+        let outcome = |(partition, _): &(PartitionIndex, Bytes)| {
+            let result = results.get(&partition.get());
+            let result = result.ok_or_else(|| self.link.malformed("a partition has no result"))?;
+            let message = result.error_message.as_ref().map(|text| text.as_str());
+            ClientError::check(result.error_code, message, || name(topic, *partition))?;
+            Ok(Offset::new(result.base_offset))
         };
-        let message = result.error_message.as_ref().map(|text| text.as_str());
-        ClientError::check(result.error_code, message, || name(to.topic, to.partition))?;
-        Ok(Offset::new(result.base_offset))
+        Ok(batches.iter().map(outcome).collect())
     }
 
     /// Fetches records, waiting for some if there are none yet.
     pub async fn fetch(&mut self, from: FetchFrom<'_>) -> Result<Fetched, ClientError> {
+        Ok(self.fetch_with_aborted(from).await?.0)
+    }
+
+    /// As [`Client::fetch`], with what a `read_committed` consumer must skip.
+    pub(crate) async fn fetch_with_aborted(
+        &mut self,
+        from: FetchFrom<'_>,
+    ) -> Result<(Fetched, Aborted), ClientError> {
         let mut patience = Patience::default();
         loop {
             match self.fetch_once(from).await {
@@ -178,7 +224,7 @@ impl Client {
         }
     }
 
-    async fn fetch_once(&mut self, from: FetchFrom<'_>) -> Result<Fetched, ClientError> {
+    async fn fetch_once(&mut self, from: FetchFrom<'_>) -> Result<(Fetched, Aborted), ClientError> {
         let partition = FetchPartition::default()
             .with_partition(from.partition.get())
             .with_fetch_offset(from.offset.get())
@@ -201,11 +247,15 @@ impl Client {
             return Err(self.link.malformed("the answer names no partition"));
         };
         ClientError::check(result.error_code, None, what)?;
-        Ok(Fetched {
+        let aborted = result.aborted_transactions.iter().flatten();
+        let aborted =
+            aborted.map(|one| (ProducerId::new(one.producer_id.0), Offset::new(one.first_offset)));
+        let fetched = Fetched {
             records: result.records.clone().unwrap_or_default(),
             high_watermark: Offset::new(result.high_watermark),
             log_start: Offset::new(result.log_start_offset),
-        })
+        };
+        Ok((fetched, aborted.collect()))
     }
 
     /// Finds an offset in a partition.
@@ -215,9 +265,20 @@ impl Client {
         partition: PartitionIndex,
         at: OffsetAt,
     ) -> Result<ListedOffset, ClientError> {
+        self.list_visible_offset(topic, partition, at, Isolation::ReadUncommitted).await
+    }
+
+    /// As [`Client::list_offset`], among the records that are visible with `isolation`.
+    pub(crate) async fn list_visible_offset(
+        &mut self,
+        topic: &str,
+        partition: PartitionIndex,
+        at: OffsetAt,
+        isolation: Isolation,
+    ) -> Result<ListedOffset, ClientError> {
         let mut patience = Patience::default();
         loop {
-            match self.list_offset_once(topic, partition, at).await {
+            match self.list_offset_once(topic, partition, at, isolation).await {
                 Err(error) if patience.allows(&error).await => {}
                 result => return result,
             }
@@ -229,8 +290,9 @@ impl Client {
         topic: &str,
         partition: PartitionIndex,
         at: OffsetAt,
+        isolation: Isolation,
     ) -> Result<ListedOffset, ClientError> {
-        let listed = self.list_offsets(topic, &[partition], at).await?;
+        let listed = self.list_offsets_request(topic, &[partition], at, isolation).await?;
         match listed.into_iter().next() {
             Some((_, result)) => result,
             None => Err(self.link.malformed("the answer names no partition")),
@@ -244,6 +306,16 @@ impl Client {
         partitions: &[PartitionIndex],
         at: OffsetAt,
     ) -> Result<Vec<ListedPartition>, ClientError> {
+        self.list_offsets_request(topic, partitions, at, Isolation::ReadUncommitted).await
+    }
+
+    async fn list_offsets_request(
+        &mut self,
+        topic: &str,
+        partitions: &[PartitionIndex],
+        at: OffsetAt,
+        isolation: Isolation,
+    ) -> Result<Vec<ListedPartition>, ClientError> {
         let asked = partitions.iter().map(|partition| {
             ListOffsetsPartition::default()
                 .with_partition_index(partition.get())
@@ -252,8 +324,10 @@ impl Client {
         let topics = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(asked.collect());
-        let request =
-            ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topics]);
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_isolation_level(isolation_number(isolation))
+            .with_topics(vec![topics]);
         let answer = self.link.call(&request, LIST_OFFSETS_VERSION).await?;
         let listed = |result: &ListOffsetsPartitionResponse| {
             let partition = PartitionIndex::new(result.partition_index);

@@ -73,6 +73,19 @@ impl ClientError {
         }
     }
 
+    /// True if the broker is down, restarting or recovering, so that a later call may succeed.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Connect { .. } | Self::Io { .. } | Self::Closed { .. } | Self::Timeout { .. } => {
+                true
+            }
+            Self::Broker { code, .. } => {
+                super::patience::passes(*code) || *code == ErrorCode::KafkaStorageError
+            }
+            Self::Malformed { .. } | Self::Unsupported { .. } => false,
+        }
+    }
+
     /// `Ok` for the code 0, else an error about `what`.
     pub(super) fn check(
         number: i16,

@@ -25,7 +25,7 @@ const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Where to connect and as whom.
 #[derive(Clone, Copy, Debug)]
 pub struct Connect<'a> {
-    /// `host:port`.
+    /// `host:port`, or several separated by commas, of which the first that responds is used.
     pub address: &'a str,
     /// What the broker's logs and quotas see.
     pub client_id: &'a str,
@@ -47,6 +47,24 @@ pub(super) struct Link {
 
 impl Link {
     pub(super) async fn open(args: Connect<'_>) -> Result<Self, ClientError> {
+        let mut failures = Vec::new();
+        for address in bootstrap_addresses(args.address) {
+            match Self::open_one(Connect { address, ..args }).await {
+                Ok(link) => return Ok(link),
+                Err(error) => failures.push(error),
+            }
+        }
+        let causes: Vec<String> = failures.iter().map(ToString::to_string).collect();
+        let cause = match <[ClientError; 1]>::try_from(failures) {
+            Ok([only]) => return Err(only),
+            Err(none) if none.is_empty() => "expected HOST:PORT".to_owned(),
+            Err(_) => causes.join("; "),
+        };
+        let (address, source) = (args.address.to_owned(), io::Error::other(cause));
+        Err(ClientError::Connect { address, source })
+    }
+
+    async fn open_one(args: Connect<'_>) -> Result<Self, ClientError> {
         let address = args.address.to_owned();
         let connecting = timeout(args.timeout, TcpStream::connect(args.address)).await;
         let stream = match connecting {
@@ -227,6 +245,12 @@ impl Link {
             _ => ClientError::Io { address, source },
         }
     }
+}
+
+/// The entries of a `bootstrap.servers` list, which may begin with a listener name and `://`.
+fn bootstrap_addresses(list: &str) -> Vec<&str> {
+    let entries = list.split([',', ' ']).filter(|entry| !entry.is_empty());
+    entries.map(|entry| entry.split_once("://").map_or(entry, |(_, address)| address)).collect()
 }
 
 async fn within<F: Future>(limit: Duration, future: F) -> Option<F::Output> {

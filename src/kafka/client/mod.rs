@@ -14,6 +14,7 @@ mod groups;
 mod link;
 mod log_dirs;
 mod patience;
+mod topic;
 mod transactions;
 
 pub use admin::{
@@ -27,6 +28,7 @@ pub use groups::{GroupDescription, GroupMember, GroupType, ListedGroup};
 use link::Link;
 pub use link::{Connect, REQUEST_TIMEOUT};
 pub use log_dirs::{LogDirDescription, PlacedPartition};
+pub(crate) use patience::Backoff;
 pub use transactions::{
     ActiveProducer, ListedTransaction, TransactionDescription, TransactionFilter,
 };

@@ -39,8 +39,25 @@ impl Patience {
     }
 }
 
+/// Pauses between attempts without a limit on their number: doubling, up to a second.
+#[derive(Debug)]
+pub(crate) struct Backoff(Duration);
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self(PAUSE)
+    }
+}
+
+impl Backoff {
+    pub(crate) async fn wait(&mut self) {
+        tokio::time::sleep(self.0).await;
+        self.0 = (self.0 * 2).min(Duration::from_secs(1));
+    }
+}
+
 /// Codes of a state that ends by itself.
-fn passes(code: ErrorCode) -> bool {
+pub(super) fn passes(code: ErrorCode) -> bool {
     const PASSING: [ErrorCode; 4] = [
         ErrorCode::LeaderNotAvailable,
         ErrorCode::NotLeaderOrFollower,

@@ -1,0 +1,32 @@
+//! Tells the batches of aborted transactions from the others, as Kafka's consumer does.
+
+use std::collections::HashSet;
+
+use crate::log::batch::BatchHeader;
+use crate::types::{Offset, ProducerId};
+
+/// The aborted transactions of one fetch response.
+#[derive(Debug)]
+pub(super) struct AbortedFilter {
+    /// Producer and first offset, the lowest last.
+    ahead: Vec<(ProducerId, Offset)>,
+    open: HashSet<ProducerId>,
+}
+
+impl AbortedFilter {
+    pub fn new(mut aborted: Vec<(ProducerId, Offset)>) -> Self {
+        aborted.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
+        Self { ahead: aborted, open: HashSet::new() }
+    }
+
+    /// Takes the batches in their order.
+    pub fn is_aborted(&mut self, header: &BatchHeader) -> bool {
+        while let Some((id, _)) = self.ahead.pop_if(|(_, first)| *first <= header.last_offset()) {
+            self.open.insert(id);
+        }
+        if header.is_control() {
+            self.open.remove(&header.producer_id);
+        }
+        header.is_transactional() && self.open.contains(&header.producer_id)
+    }
+}

@@ -1,0 +1,114 @@
+//! Turns a line into a key and a value, and notices input that was probably not meant as it is.
+
+use std::collections::BTreeSet;
+
+use super::ProduceArguments;
+use crate::cli::progress::note;
+use crate::cli::table::printable;
+
+/// A record to be; null is `None`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Line<'a> {
+    pub number: u64,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+}
+
+#[derive(Debug)]
+pub(super) struct Parser<'a> {
+    arguments: &'a ProduceArguments,
+    /// Empty if lines have no key.
+    separator: Vec<u8>,
+    /// Each warning is given once.
+    warned: BTreeSet<&'static str>,
+}
+
+impl<'a> Parser<'a> {
+    pub fn new(arguments: &'a ProduceArguments) -> Self {
+        let separator = unescape(arguments.key_separator.as_deref().unwrap_or_default());
+        Self { arguments, separator, warned: BTreeSet::new() }
+    }
+
+    /// `None` for a blank line that is skipped.
+    pub fn parse<'l>(&mut self, number: u64, line: &'l [u8]) -> Result<Option<Line<'l>>, String> {
+        let width = self.separator.len();
+        let at = line.windows(width.max(1)).position(|window| window == self.separator);
+        let is_blank = line.trim_ascii().is_empty();
+        let (key, value) = match at {
+            Some(at) => (Some(&line[..at]), &line[at + width..]),
+            None if is_blank && (width > 0 || self.arguments.trim) => return Ok(None),
+            None if width == 0 => (None, line),
+            None => {
+                let separator = String::from_utf8_lossy(&self.separator);
+                let separator = printable(&separator);
+                return Err(format!("line {number} has no '{separator}' between key and value"));
+            }
+        };
+        let (key, value) = (key.and_then(|key| self.field(key)), self.field(value));
+        if !self.arguments.raw {
+            self.check(Line { number, key, value });
+        }
+        Ok(Some(Line { number, key, value }))
+    }
+
+    fn field<'l>(&self, bytes: &'l [u8]) -> Option<&'l [u8]> {
+        let bytes = if self.arguments.trim { bytes.trim_ascii() } else { bytes };
+        Some(bytes)
+            .filter(|bytes| Some(*bytes) != self.arguments.null.as_deref().map(str::as_bytes))
+    }
+
+    fn check(&mut self, line: Line<'_>) {
+        let fields = || line.key.into_iter().chain(line.value);
+        let mut warn = |warning| {
+            if self.warned.insert(warning) {
+                note(&format!("warning: line {} {warning}", line.number));
+            }
+        };
+        if line.key.is_none() && line.value.is_some_and(<[u8]>::is_empty) {
+            warn("is empty and becomes an empty record; --trim skips blank lines");
+        }
+        if fields().any(|field| field.trim_ascii().len() < field.len()) {
+            warn("has whitespace around its key or value, which is kept; --trim removes it");
+        }
+        if fields().any(|field| str::from_utf8(field).is_err()) {
+            warn(
+                "is not UTF-8 and is sent unchanged; convert text first, for example with \
+                 `iconv -f WINDOWS-1252 -t UTF-8`, or use --raw for binary data",
+            );
+        }
+    }
+}
+
+/// `\t`, `\xNN` and `\\` as kcat reads them; any other backslash stands for itself.
+fn unescape(text: &str) -> Vec<u8> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let (mut rest, mut bytes) = (text.as_bytes(), Vec::new());
+    while let Some(first) = rest.first() {
+        let escape = match rest {
+            [b'\\', b't', ..] => Some((b'\t', 2)),
+            [b'\\', b'\\', ..] => Some((b'\\', 2)),
+            [b'\\', b'x', high, low, ..] => {
+                digit(high).zip(digit(low)).map(|(high, low)| ((high << 4 | low) as u8, 4))
+            }
+            _ => None,
+        };
+        let (byte, len) = escape.unwrap_or((*first, 1));
+        bytes.push(byte);
+        rest = &rest[len..];
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn separators_may_be_written_with_escapes() {
+        assert_eq!(unescape(r"\t"), b"\t");
+        assert_eq!(unescape(r"a\x1F\\t"), b"a\x1f\\t");
+        for literal in [":", r"\", r"\q", r"\x", r"\x1", r"\xzz", r"\xé", "→"] {
+            assert_eq!(unescape(literal), literal.as_bytes());
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Sends records in batches that the topic accepts, and knows which lines are written.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::ProduceArguments;
+use super::parse::Line;
+use crate::cli::CommandError;
+use crate::cli::partitioner::partition_of;
+use crate::cli::progress::{Progress, note};
+use crate::cli::session::failed;
+use crate::env::{Clock, Random, SystemClock, SystemRandom};
+use crate::kafka::ErrorCode;
+use crate::kafka::client::{Client, ClientError, Topics};
+use crate::log::batch::HEADER_LEN;
+use crate::log::builder::{BatchBuilder, BatchTemplate};
+use crate::log::compress::Compression;
+use crate::types::PartitionIndex;
+
+/// Most uncompressed bytes in a batch, unless the topic's limit is lower.
+const BATCH_BYTES_MAX: usize = 512 * 1024;
+
+/// A request takes no further batch once it has this many bytes.
+const REQUEST_BYTES: usize = 1024 * 1024;
+
+/// Most bytes that a record has beside its key, value and headers.
+const RECORD_OVERHEAD_MAX: usize = 32;
+
+/// Most bytes that a header has beside its name and value.
+const HEADER_OVERHEAD_MAX: usize = 10;
+
+/// The lines that wait for each partition.
+type Queues<'l> = Vec<VecDeque<Line<'l>>>;
+
+pub(super) struct Sender<'a> {
+    arguments: &'a ProduceArguments,
+    client: Client,
+    clock: SystemClock,
+    partitions: Vec<PartitionIndex>,
+    /// Index into `partitions` for the next record without a key.
+    next: usize,
+    batch_bytes_max: usize,
+    pub progress: Progress,
+    /// After a failure, the first line that is not known to be written.
+    pub first_unwritten: Option<u64>,
+}
+
+impl<'a> Sender<'a> {
+    pub async fn open(arguments: &'a ProduceArguments) -> Result<Self, CommandError> {
+        let mut client = arguments.address.connect().await?;
+        let partitions = partitions(&mut client, arguments).await?;
+        // With acks=0 no refusal comes back, so the limit must be known beforehand.
+        let limit = client.batch_limit(&arguments.topic).await.map_err(|error| failed(&error))?;
+        Ok(Self {
+            arguments,
+            client,
+            clock: SystemClock::default(),
+            next: SystemRandom.next_u64() as usize % partitions.len(),
+            partitions,
+            batch_bytes_max: limit.unwrap_or(usize::MAX).min(BATCH_BYTES_MAX),
+            progress: Progress::of_input(),
+            first_unwritten: None,
+        })
+    }
+
+    /// Writes the lines. One that may be too large goes alone, after all before it.
+    pub async fn send(&mut self, lines: &[Line<'_>]) -> Result<(), CommandError> {
+        let mut queues: Queues<'_> = vec![VecDeque::new(); self.partitions.len()];
+        for line in lines {
+            let is_large = HEADER_LEN + self.bytes_max_of(line) > self.batch_bytes_max;
+            if is_large {
+                self.flush(&mut queues).await?;
+            }
+            let place = self.place_of(line);
+            queues[place].push_back(*line);
+            if is_large {
+                self.flush(&mut queues).await?;
+            }
+        }
+        self.flush(&mut queues).await
+    }
+
+    fn place_of(&mut self, line: &Line<'_>) -> usize {
+        let count = self.partitions.len();
+        match line.key {
+            Some(key) => partition_of(key, count),
+            None => {
+                self.next = (self.next + 1) % count;
+                self.next
+            }
+        }
+    }
+
+    fn bytes_max_of(&self, line: &Line<'_>) -> usize {
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let headers = self.arguments.headers.iter();
+        let headers =
+            headers.map(|(name, value)| HEADER_OVERHEAD_MAX + name.len() + len(value.as_deref()));
+        RECORD_OVERHEAD_MAX + len(line.key) + len(line.value) + headers.sum::<usize>()
+    }
+
+    async fn flush(&mut self, queues: &mut Queues<'_>) -> Result<(), CommandError> {
+        while queues.iter().any(|queue| !queue.is_empty()) {
+            if let Err(error) = self.send_request(queues).await {
+                let waiting = queues.iter().filter_map(VecDeque::front);
+                self.first_unwritten = waiting.map(|line| line.number).min();
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a batch to each of some partitions, and removes what is written from the queues.
+    async fn send_request(&mut self, queues: &mut Queues<'_>) -> Result<(), CommandError> {
+        let (mut sent, mut batches, mut request_bytes) = (Vec::new(), Vec::new(), 0);
+        for (place, queue) in queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty()) {
+            let batch = self.batch(queue);
+            sent.push((place, batch.count().unsigned_abs() as usize, batch.len()));
+            request_bytes += batch.len();
+            batches.push((self.partitions[place], Bytes::from(batch.build()?)));
+            if request_bytes >= REQUEST_BYTES {
+                break;
+            }
+        }
+        let (topic, acks) = (&self.arguments.topic, self.arguments.acks.into());
+        let results = self.client.produce_all(topic, acks, &batches).await;
+        let mut outcome = Ok(());
+        for ((place, count, bytes), result) in
+            sent.into_iter().zip(results.map_err(|e| failed(&e))?)
+        {
+            match result {
+                Ok(()) => {
+                    queues[place].drain(..count);
+                    self.progress.add(count as u64, bytes as u64);
+                }
+                Err(error) if count > 1 && is_too_large(&error) => {
+                    self.batch_bytes_max = self.batch_bytes_max.min(bytes / 2);
+                }
+                Err(error) => outcome = outcome.and(Err(failed(&error))),
+            }
+        }
+        outcome
+    }
+
+    /// The first lines of a queue; at least one.
+    fn batch(&self, queue: &VecDeque<Line<'_>>) -> BatchBuilder {
+        let compression = Compression::default_of(self.arguments.codec.into());
+        let mut batch = BatchBuilder::new(BatchTemplate { compression, ..Default::default() });
+        let headers = self.arguments.headers.iter();
+        let headers = headers.map(|(name, value)| (name.as_bytes(), value.as_deref()));
+        let now = self.clock.wall();
+        for line in queue {
+            if !batch.is_empty() && batch.len() + self.bytes_max_of(line) > self.batch_bytes_max {
+                break;
+            }
+            batch.append_with_headers(now, line.key, line.value, headers.clone());
+        }
+        batch
+    }
+}
+
+fn is_too_large(error: &ClientError) -> bool {
+    matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
+}
+
+/// The partitions to write to; at least one.
+async fn partitions(
+    client: &mut Client,
+    arguments: &ProduceArguments,
+) -> Result<Vec<PartitionIndex>, CommandError> {
+    let topic = arguments.topic.as_str();
+    let cluster = match client.describe(Topics::Named(&[topic])).await {
+        Err(error)
+            if error.code() == Some(ErrorCode::UnknownTopicOrPartition) && !arguments.no_create =>
+        {
+            let created = client.auto_create_topic(topic).await;
+            created.inspect(|_| note(&format!("created {topic} with the broker's defaults")))
+        }
+        described => described,
+    };
+    let cluster = cluster.map_err(|error| failed(&error))?;
+    let there: Vec<i32> =
+        cluster.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
+    match arguments.partition {
+        None if there.is_empty() => Err(CommandError::Failed(format!("{topic} has no partition"))),
+        None => Ok(there.into_iter().map(PartitionIndex::new).collect()),
+        Some(one) if there.contains(&one) => Ok(vec![PartitionIndex::new(one)]),
+        Some(one) => {
+            let count = there.len();
+            Err(CommandError::Usage(format!(
+                "{topic} has {count} partitions, from 0: there is no {one}"
+            )))
+        }
+    }
+}

@@ -1,0 +1,101 @@
+use proptest::prelude::*;
+
+use super::*;
+
+/// All lines of an input that arrives in pieces, and the error after them.
+fn read(mode: Mode, input: &[u8], piece: usize) -> (Vec<Vec<u8>>, Option<TextError>) {
+    let (mut reader, mut lines) = (LineReader::new(mode), Vec::new());
+    for piece in input.chunks(piece).chain([&[][..]]) {
+        let fed = reader.feed(piece);
+        for (number, line) in reader.lines() {
+            lines.push(line.to_vec());
+            assert_eq!(number, lines.len() as u64);
+        }
+        if fed.is_err() {
+            return (lines, fed.err());
+        }
+    }
+    (lines, None)
+}
+
+fn encodings(text: &str) -> [Vec<u8>; 5] {
+    [
+        text.as_bytes().to_vec(),
+        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        text.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(),
+        text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
+    ]
+}
+
+#[test]
+fn every_line_end_and_encoding_gives_the_same_lines() {
+    let lines = ["a:1", "", "ключ:鍵 😀", "b:NULL"];
+    let expected = (lines.map(|line| line.as_bytes().to_vec()).to_vec(), None);
+    for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+        for (mark, last) in [("", end), ("", ""), ("\u{feff}", end), ("\u{feff}", "")] {
+            for input in encodings(&format!("{mark}{}{last}", lines.join(end))) {
+                for piece in [1, 2, 3, 7, 1000] {
+                    assert_eq!(read(Mode::Text, &input, piece), expected, "{input:?} by {piece}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_typed_line_is_complete_at_once() {
+    let mut reader = LineReader::new(Mode::Text);
+    reader.feed(b"a\n").unwrap();
+    assert_eq!(reader.lines().collect::<Vec<_>>(), [(1, &b"a"[..])]);
+}
+
+#[test]
+fn other_bytes_pass_unchanged() {
+    for line in [&b"caf\xe9"[..], b"a\0b", b"\0\0\0\x01\x02", b"\xff\x01"] {
+        assert_eq!(read(Mode::Text, &[line, b"\n"].concat(), 100), (vec![line.to_vec()], None));
+    }
+}
+
+#[test]
+fn invalid_utf_16_ends_the_input_after_the_valid_lines() {
+    for end in [&b"b"[..], b"\x00\xd8", b"\x00\xdcb\0", b"\x00\xd8b\0"] {
+        let error = TextError::Encoding { line: 2, encoding: "UTF-16LE" };
+        let input = [b"\xff\xfea\0\n\0", end].concat();
+        assert_eq!(read(Mode::Text, &input, 3), (vec![b"a".to_vec()], Some(error)));
+    }
+}
+
+#[test]
+fn an_endless_line_is_refused() {
+    let mut reader = LineReader::new(Mode::Raw);
+    reader.bytes = vec![0; LINE_BYTES_MAX];
+    assert_eq!(reader.feed(b"x"), Err(TextError::TooLong { line: 1 }));
+}
+
+fn tricky_bytes() -> impl Strategy<Value = Vec<u8>> {
+    let byte = prop::sample::select(&b"\0\0\n\ra\xff\xfe\xef\xbb\xbf\xd8\xdc"[..]);
+    prop::collection::vec(byte, 0..40)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 2000,
+        rng_seed: prop::test_runner::RngSeed::Fixed(19),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn raw_lines_are_the_input(input in tricky_bytes(), piece in 1..9_usize) {
+        let (lines, error) = read(Mode::Raw, &input, piece);
+        prop_assert_eq!(error, None);
+        prop_assert_eq!(lines.join(&b'\n'), input.strip_suffix(b"\n").unwrap_or(&input));
+    }
+
+    #[test]
+    fn text_lines_hold_no_line_end(input in tricky_bytes(), piece in 1..9_usize) {
+        let (lines, _) = read(Mode::Text, &input, piece);
+        prop_assert!(lines.len() <= input.len());
+        prop_assert!(!lines.concat().iter().any(|byte| matches!(byte, b'\n' | b'\r')));
+    }
+}
