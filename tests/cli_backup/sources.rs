@@ -95,6 +95,18 @@ fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
 }
 
 #[test]
+fn a_partition_that_only_the_brokers_manifest_names_is_missed_too() {
+    let case = Case::new();
+    let directory = case.golden.directory("empty-0");
+    let identity = fs::read_to_string(directory.join("partition.metadata")).expect("there");
+    let entry = format!("1 {} empty 0", identity.trim().rsplit(' ').next().expect("an id"));
+    let line = format!("{entry} {:08x}\n", crc32c::crc32c(entry.as_bytes()));
+    fs::write(case.golden.directory("highwater-partition-manifest"), line).expect("written");
+    fs::remove_file(directory.join(FIRST_SEGMENT)).expect("there");
+    assert!(fail(&case.backup(&[])).contains("empty-0"));
+}
+
+#[test]
 fn damaged_logs_are_copied_as_they_are_and_named() {
     let case = Case::new();
     let flipped = case.golden.directory("plain-0").join(FIRST_SEGMENT);

@@ -1,6 +1,6 @@
 //! Collects what a backup holds, in an order that is safe while topics are deleted and created.
 //!
-//! 1. Recovery points: whatever they say was synced must be in the logs.
+//! 1. Recovery points and partition manifests: what they name must be in the logs.
 //! 2. The logs (`moment`), each with its topic id.
 //! 3. Log start offsets: the broker has removed the entry of a deleted topic before it appends to
 //!    a new one of that name, so they are not older than the logs.
@@ -19,6 +19,7 @@ use super::roots::Roots;
 use crate::coordinator::records::{self, GroupRecord};
 use crate::env::{Env, FileSystem, Pins};
 use crate::metadata::{ConfigResource, Image};
+use crate::storage::manifest::Manifest;
 use crate::storage::{Checkpoint, DirectoryName};
 use crate::types::{Offset, Timestamp, TopicPartition};
 
@@ -34,7 +35,7 @@ pub(super) struct Capture {
     pub synced: HashMap<String, Offset>,
     /// Logs that may be compacted.
     pub compacted: HashSet<String>,
-    /// Partitions that had records and have no directory.
+    /// Partitions that had a log and have no directory, or no segment in it.
     pub missing: BTreeSet<String>,
 }
 
@@ -48,6 +49,7 @@ pub(super) fn capture(
     let earlier = metadata::load(files, roots)?.image;
     let recovery_points = checkpoints(files, roots, Checkpoint::RecoveryPoint)?;
     let high_watermarks = checkpoints(files, roots, Checkpoint::HighWatermark)?;
+    let registered = registered(env, roots, &earlier)?;
     finder.compacted = compacted(files, roots, &earlier)?;
     let mut moment = finder.find(&mut Pins::within_limits())?;
     let log_starts = checkpoints(files, roots, Checkpoint::LogStart)?;
@@ -60,7 +62,7 @@ pub(super) fn capture(
     let ages = TopicAges { image, created };
     let written = recovery_points.iter().chain(&high_watermarks).flatten();
     let written = written.flat_map(|file| file.current(&ages)).map(|(name, _)| name.to_string());
-    let missing = missing(files, roots, &moment, (&earlier, image), written)?;
+    let missing = missing(files, roots, &moment, (&earlier, image), written.chain(registered))?;
     let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&ages));
     let synced = synced.map(|(name, offset)| (name.to_string(), offset)).collect();
     let log_starts = log_starts_of(&moment.logs, log_starts, &ages);
@@ -74,6 +76,17 @@ fn checkpoints(
     kind: Checkpoint,
 ) -> Result<Vec<Option<CheckpointFile>>, BackupError> {
     roots.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
+}
+
+/// The partitions of the image for which the broker has created a log.
+fn registered(env: &Env, roots: &Roots, image: &Image) -> Result<Vec<String>, BackupError> {
+    let mut names = Vec::new();
+    for root in &roots.paths {
+        let entries = Manifest::load(&env.files, root).map_err(BackupError::at(root))?.entries();
+        let current = entries.into_iter().filter(|(_, id)| image.topic_by_id(*id).is_some());
+        names.extend(current.map(|(partition, _)| partition.to_string()));
+    }
+    Ok(names)
 }
 
 /// The broker's default policy is not known here, but its cleaner's checkpoint is.
@@ -140,7 +153,8 @@ fn missing(
     (earlier, image): (&Image, &Image),
     written: impl Iterator<Item = String>,
 ) -> Result<BTreeSet<String>, AttemptError> {
-    let present: HashSet<&String> = moment.logs.iter().map(|log| &log.name).collect();
+    let present: HashSet<&String> =
+        moment.logs.iter().filter(|log| !log.segments.is_empty()).map(|log| &log.name).collect();
     let is_unchanged = |name: &String| {
         let partition = DirectoryName::parse(name).partition();
         let topic = partition.and_then(|partition| image.topic(partition.topic.as_str()));

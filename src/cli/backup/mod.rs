@@ -235,7 +235,7 @@ fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, B
         let names: Vec<&str> =
             capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();
         return Err(BackupError::Refused(format!(
-            "the directory of {} is missing, or is a symbolic link without a target: {}\n\
+            "the directory of {} is missing, empty or a symbolic link without a target: {}\n\
              Put it back, or use --incomplete to back up the rest",
             counted(capture.missing.len() as u64, "partition"),
             names.join(", ")

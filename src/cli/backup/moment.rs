@@ -128,10 +128,10 @@ pub(super) fn with_retries<T>(
 pub(super) struct Finder<'a> {
     env: &'a Env,
     roots: &'a Roots,
-    /// Logs that may be compacted. They are pinned in preference to others.
+    /// Logs that may be compacted. They are surveyed last and pinned first, which leaves the
+    /// cleaner the least time in between.
     pub compacted: HashSet<String>,
-    /// Logs that rolled during an attempt. The next one surveys them last and pins them first,
-    /// which leaves the cleaner the least time.
+    /// Logs that rolled during an earlier attempt; of the compacted ones they go before the others.
     rolling: HashSet<String>,
 }
 
@@ -143,7 +143,8 @@ impl<'a> Finder<'a> {
     /// One attempt. Blocks.
     pub fn find(&mut self, pins: &mut Pins) -> Result<Moment, AttemptError> {
         let clock_offset = self.clock_offset_ms();
-        let survey = Survey::take(self.env, self.roots, &self.rolling)?;
+        let urgency = |name: &str| (self.compacted.contains(name), self.rolling.contains(name));
+        let survey = Survey::take(self.env, self.roots, urgency)?;
         let at = self.env.clock.wall();
         // Batches can be stamped `at` until that millisecond ends.
         while self.env.clock.wall() == at {
@@ -164,16 +165,22 @@ impl<'a> Finder<'a> {
     /// Transaction logs come last, so that they know the producer of every batch in the others.
     fn pin(&mut self, survey: &Survey, pins: &mut Pins) -> Result<Vec<PinnedLog>, AttemptError> {
         let files = self.env.files.as_ref();
+        let mut logs = Vec::with_capacity(survey.names.len());
+        let urgent =
+            survey.names.iter().rev().take_while(|(_, name)| self.compacted.contains(name));
+        for (root, name) in urgent.filter(|(_, name)| role(name) != Role::Transactions) {
+            let path = self.roots.paths[*root].join(name);
+            logs.extend(PinnedLog::open(files, (*root, &path), pins, 0)?);
+        }
+        let pinned: HashSet<_> = logs.iter().map(|log| (log.root, log.name.clone())).collect();
         let mut names = survey::partitions(files, self.roots)?;
-        names.sort_by_cached_key(|(_, name)| {
-            (role(name) == Role::Transactions, !self.rolling.contains(name))
-        });
+        names.retain(|name| !pinned.contains(name));
+        names.sort_by_cached_key(|(_, name)| role(name) == Role::Transactions);
         let needed = |name: &str| match self.compacted.contains(name) {
             true => survey.get(name).map_or(1, |log| log.segments.len() + 1),
             false => 1,
         };
         let mut reserved: usize = names.iter().map(|(_, name)| needed(name)).sum();
-        let mut logs = Vec::with_capacity(names.len());
         for (root, name) in names {
             reserved -= needed(&name);
             let reserved = if self.compacted.contains(&name) { 0 } else { reserved };
@@ -223,7 +230,8 @@ impl<'a> Finder<'a> {
             tail.cut(log, unknown)?;
         }
         let pinned: HashSet<&String> = logs.iter().map(|log| &log.name).collect();
-        let vanished = survey.names.iter().filter(|name| !pinned.contains(name)).cloned().collect();
+        let listed = survey.names.iter().map(|(_, name)| name);
+        let vanished = listed.filter(|name| !pinned.contains(name)).cloned().collect();
         Ok(Moment { at, logs, vanished })
     }
 }

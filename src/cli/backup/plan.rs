@@ -264,15 +264,13 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
 /// What is known to be wrong before anything is copied.
 fn problems(capture: &Capture) -> Vec<String> {
     let missing = capture.missing.iter();
-    let mut problems: Vec<String> =
-        missing.map(|name| format!("{name}: the partition directory is missing")).collect();
+    let mut problems: Vec<String> = missing
+        .map(|name| format!("{name}: the partition directory is missing or empty"))
+        .collect();
     for log in &capture.logs {
         let name = &log.name;
         let lost = log.lost_segments.iter().map(|base| base.get());
         problems.extend(lost.map(|base| format!("{name}/{base:020}.log: the segment is missing")));
-        if let (true, Some(synced)) = (log.segments.is_empty(), capture.synced.get(name)) {
-            problems.push(format!("{name}: no segment is left, but it was synced up to {synced}"));
-        }
     }
     problems
 }

@@ -1,6 +1,6 @@
 //! The first pass over the logs: the segments and their lengths before the time of the cut.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -16,8 +16,8 @@ use crate::types::{Offset, Timestamp};
 pub(super) struct Survey {
     /// Before any log was measured.
     pub begun: Timestamp,
-    /// All partition directories that were listed.
-    pub names: Vec<String>,
+    /// Log directory and name of all partition directories, in the order of the survey.
+    pub names: Vec<(usize, String)>,
     logs: HashMap<String, SurveyedLog>,
 }
 
@@ -30,11 +30,15 @@ pub(super) struct SurveyedLog {
 }
 
 impl Survey {
-    /// Measures the logs named in `last` after all others.
-    pub fn take(env: &Env, roots: &Roots, last: &HashSet<String>) -> Result<Self, AttemptError> {
+    /// Measures the logs in the order of `key`.
+    pub fn take<K: Ord>(
+        env: &Env,
+        roots: &Roots,
+        key: impl Fn(&str) -> K,
+    ) -> Result<Self, AttemptError> {
         let begun = env.clock.wall();
         let mut names = partitions(env.files.as_ref(), roots)?;
-        names.sort_by_key(|(_, name)| last.contains(name));
+        names.sort_by_cached_key(|(_, name)| key(name));
         let mut logs = HashMap::with_capacity(names.len());
         for (root, name) in &names {
             let path = roots.paths[*root].join(name);
@@ -44,7 +48,7 @@ impl Survey {
                 Err(error) => return Err(BackupError::at(&path)(error).into()),
             }
         }
-        Ok(Self { begun, names: names.into_iter().map(|(_, name)| name).collect(), logs })
+        Ok(Self { begun, names, logs })
     }
 
     pub fn get(&self, name: &str) -> Option<&SurveyedLog> {

@@ -80,7 +80,7 @@ impl Node {
     }
 
     fn survey(&self) -> Survey {
-        Survey::take(&self.env, &self.roots, &HashSet::new()).unwrap()
+        Survey::take(&self.env, &self.roots, |name| name == "compacted-0").unwrap()
     }
 
     /// The offsets in each log of the cut.
