@@ -32,11 +32,16 @@ const FETCH_WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater consume orders                         everything there is, then end
-  highwater consume orders --follow                everything, then what comes
-  highwater consume orders --from -10              the last ten records of each partition
-  highwater consume orders --from @15m             what came in the last quarter of an hour
-  highwater consume orders --partition 0 --from 4711 --max 1 --print key,offset,headers
+  # everything there is, then end
+  highwater consume orders
+  # everything, then what comes
+  highwater consume orders --follow
+  # the last ten records of each partition
+  highwater consume orders --from -10
+  # what came in the last quarter of an hour
+  highwater consume orders --from @15m
+  highwater consume orders --partition 0 --from 4711 --max 1 \\
+    --print key,offset,headers
   highwater consume orders --json | jq .value")]
 pub struct ConsumeArguments {
     /// Topic to read

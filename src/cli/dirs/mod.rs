@@ -27,7 +27,8 @@ The move goes on in the background; `highwater dirs describe TOPIC` shows how fa
 calls its move off.
 
 Examples:
-  highwater dirs move orders --to /disk2/data                      all partitions
+  # all partitions
+  highwater dirs move orders --to /disk2/data
   highwater dirs move orders --partition 0,3 --to /disk2/data")]
     Move(MoveArguments),
 }

@@ -24,24 +24,33 @@ pub enum GroupCommand {
     #[command(after_help = "\
 Examples:
   highwater group list
-  highwater group list --state empty,dead       those that nobody is in
-  highwater group list --type consumer          those of the new protocol (KIP-848)")]
+  # those that nobody is in
+  highwater group list --state empty,dead
+  # those of the new protocol (KIP-848)
+  highwater group list --type consumer")]
     List(list::ListArguments),
     /// Show how far a group has read, how far it is behind, and who is in it
     #[command(after_help = "\
 Examples:
-  highwater group describe shipping             offsets and lag of each partition
-  highwater group describe shipping --members   members and what they were assigned
-  highwater group describe shipping --state     state, assignor, coordinator")]
+  # offsets and lag of each partition
+  highwater group describe shipping
+  # members and what they were assigned
+  highwater group describe shipping --members
+  # state, assignor, coordinator
+  highwater group describe shipping --state")]
     Describe(describe::DescribeArguments),
     /// Set the committed offsets of a group that has no members; shows what it would do unless told to --execute
     #[command(after_help = "\
 Examples:
   highwater group reset-offsets shipping --all-topics --to-earliest
-  highwater group reset-offsets shipping --topic orders --to-datetime 2026-05-01T08:00:00Z --execute
-  highwater group reset-offsets shipping --topic orders:0,2 --topic returns --shift-by -100
-  highwater group reset-offsets shipping --all-topics --by-duration PT15M --execute
-  highwater group reset-offsets shipping --all-topics --to-current --export > offsets.csv
+  highwater group reset-offsets shipping --topic orders \\
+    --to-datetime 2026-05-01T08:00:00Z --execute
+  highwater group reset-offsets shipping --topic orders:0,2 \\
+    --topic returns --shift-by -100
+  highwater group reset-offsets shipping --all-topics --by-duration PT15M \\
+    --execute
+  highwater group reset-offsets shipping --all-topics --to-current \\
+    --export > offsets.csv
   highwater group reset-offsets shipping --from-file offsets.csv --execute")]
     ResetOffsets(reset::ResetArguments),
     /// Delete groups with their committed offsets; refused while they have members

@@ -22,9 +22,12 @@ pub enum TransactionCommand {
     #[command(after_help = "\
 Examples:
   highwater txn list
-  highwater txn list --state ongoing,prepare-commit    those that are open or on their way to an end
-  highwater txn list --longer-than PT1M                those that have been open for more than a minute
-  highwater txn list --pattern 'shipping-.*'           those whose whole name the expression matches")]
+  # those that are open or on their way to an end
+  highwater txn list --state ongoing,prepare-commit
+  # those that have been open for more than a minute
+  highwater txn list --longer-than PT1M
+  # those whose whole name the expression matches
+  highwater txn list --pattern 'shipping-.*'")]
     List(list::ListArguments),
     /// Show the transactions of some transactional ids: producer, time, partitions
     #[command(after_help = "Example:\n  highwater txn describe shipping-1 shipping-2")]
@@ -37,9 +40,11 @@ Examples:
 Consumers that read committed records wait for such a transaction for ever. The exit code is 0 whether some are found or none.
 
 Examples:
-  highwater txn find-hanging                                    in every partition that the broker leads
+  # in every partition that the broker leads
+  highwater txn find-hanging
   highwater txn find-hanging --topic orders --partition 0
-  highwater txn find-hanging --max-transaction-timeout 60       where producers may take an hour")]
+  # where producers may take an hour
+  highwater txn find-hanging --max-transaction-timeout 60")]
     FindHanging(hanging::HangingArguments),
     /// End a transaction in one partition, whatever its coordinator knows: for those that hang
     #[command(after_help = "\
@@ -47,7 +52,8 @@ For a transaction that its coordinator still knows this is the wrong way: its pr
 
 Examples:
   highwater txn abort --topic orders --partition 0 --start-offset 4711
-  highwater txn abort --topic orders --partition 0 --producer-id 1002 --producer-epoch 7 --coordinator-epoch 0")]
+  highwater txn abort --topic orders --partition 0 --producer-id 1002 \\
+    --producer-epoch 7 --coordinator-epoch 0")]
     Abort(abort::AbortArguments),
 }
 
