@@ -10,13 +10,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
 use super::partition::Partition;
-use crate::env::is_out_of_descriptors;
+use crate::env::{descriptor_limit, is_out_of_descriptors};
 
 /// Descriptors of a log that is being written to: its active segment.
 pub(super) const WRITER_DESCRIPTORS: usize = 1;
@@ -31,6 +31,11 @@ const BUDGET_MIN: usize = 4;
 const WAIT_MAX: Duration = Duration::from_millis(200);
 /// Attempts at an operation that fails for lack of descriptors, closing logs in between.
 const ATTEMPTS_MAX: usize = 3;
+
+/// Partitions that one fetch response may read from files. It keeps those files open until it is
+/// sent; further partitions return no records, as when the response is full.
+pub(super) static FILES_PER_RESPONSE_MAX: LazyLock<usize> =
+    LazyLock::new(|| descriptor_limit().map_or(usize::MAX, |limit| (limit / 4).max(1)));
 
 /// The logs that hold descriptors.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ mod closed_cleaning;
 mod closed_retention;
 mod missing;
 mod open;
+mod orphaned;
 mod placement;
 mod remove;
 mod together;
@@ -21,6 +22,7 @@ pub(crate) use self::missing::MissingLog;
 pub(super) use self::missing::topic_id_in;
 pub use self::open::OpenPartitionError;
 use self::open::Refusal;
+use self::orphaned::OrphanedTransactions;
 pub use self::placement::{FailedDirectory, Placement};
 pub(super) use self::remove::remove_deleted_directory;
 pub use self::unwritten::Readable;
@@ -52,6 +54,7 @@ pub struct PartitionRegistry {
     retention_looks: Mutex<HashMap<TopicPartition, Timestamp>>,
     /// Logs that are not open and that the cleaner needs not look at. Emptied when settings may have changed.
     cleaning_looks: Mutex<BTreeSet<TopicPartition>>,
+    pub(super) orphaned_transactions: OrphanedTransactions,
     /// Read for as long as a log is being opened or set aside; the stop writes it.
     closed: RwLock<bool>,
 }
@@ -121,6 +124,7 @@ impl PartitionRegistry {
             health: args.health,
             retention_looks: Mutex::default(),
             cleaning_looks: Mutex::default(),
+            orphaned_transactions: OrphanedTransactions::default(),
             closed: RwLock::new(false),
         })
     }
@@ -190,10 +194,14 @@ impl PartitionRegistry {
         }
     }
 
-    /// True if a partition has a directory already. A partition of a new topic has none before its log is first used.
+    /// True if a partition has a directory already, or may have one in a log directory that is
+    /// unavailable. A partition of a new topic has none before its log is first used.
     pub fn holds(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let open = self.topics.read().get(&topic.id).and_then(|topic| topic.open_partition(index));
-        open.is_some() || self.placement.found(&topic.name, index).is_some()
+        let assigned = || topic.partition(index)?.directory_of(self.settings.node_id);
+        open.is_some()
+            || self.placement.found(&topic.name, index).is_some()
+            || !self.placement.serves(assigned())
     }
 
     /// Partitions that had a directory in `directory` at the start and still have it.

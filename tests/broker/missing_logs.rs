@@ -5,12 +5,15 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use highwater::broker::{Acks, FetchError, OffsetQuery};
+use highwater::coordinator::groups::{GroupCommand, GroupReply};
 use highwater::observe::Phase;
 use highwater::types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use tempfile::TempDir;
 
 use crate::support::batches::batch;
 use crate::support::broker::{Life, Node, now, only};
+use crate::support::group_requests::{call, commit_request, offset_of, text};
 
 const MANIFEST: &str = "highwater-partition-manifest";
 const SEGMENT: &str = "00000000000000000000.log";
@@ -189,5 +192,40 @@ async fn a_linked_partition_moves_and_is_missed_in_its_new_place() {
     let life = node.start();
     assert_offline(&life, "is missing").await;
     life.delete("t");
+    life.stop().await;
+}
+
+/// What a group's coordinator says of its committed offsets; `None` if it is not available.
+async fn fetch_offsets(life: &Life, group: &str) -> Option<usize> {
+    let asked = OffsetFetchRequestGroup::default()
+        .with_group_id(text(group).into())
+        .with_member_epoch(-1)
+        .with_topics(None);
+    let command = GroupCommand::FetchOffsets { version: 9, group: asked, require_stable: false };
+    match life.broker.group_call(group, command).await {
+        Ok(GroupReply::FetchOffsets(reply)) if reply.error_code == 0 => Some(reply.topics.len()),
+        _ => None,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn committed_offsets_whose_log_is_missing_or_unavailable_are_not_reported_as_absent() {
+    let node = Node::with_directories(2);
+    node.directories.are_spoilt();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    // The hash codes of these names are consecutive, so their shards alternate between directories.
+    for group in ["a", "b"] {
+        let request = commit_request(group, "t", vec![offset_of(0, 2)]);
+        life.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await.unwrap();
+        assert_eq!(fetch_offsets(&life, group).await, Some(1));
+    }
+    life.stop().await;
+    fs::remove_dir_all(node.path().join(only(node.names("__consumer_offsets-")))).unwrap();
+    node.faults.break_below(Some(&node.paths()[1]));
+    let life = node.start();
+    for group in ["a", "b"] {
+        assert_eq!(fetch_offsets(&life, group).await, None, "{group}");
+    }
     life.stop().await;
 }

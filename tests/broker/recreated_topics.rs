@@ -2,11 +2,15 @@
 
 use std::path::Path;
 
-use highwater::broker::{DeleteRecords, OffsetQuery};
+use highwater::broker::{Acks, DeleteRecords, OffsetQuery};
 use highwater::metadata::TopicRef;
-use highwater::types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use highwater::types::{
+    Offset, Outcome, PartitionIndex, TopicName, TopicPartition, TransactionVersion,
+};
 
-use crate::support::broker::{LONG, Life, Node, only};
+use crate::support::batches::batch;
+use crate::support::broker::{LONG, Life, Node, now, only};
+use crate::support::transactions::Producer;
 
 const CHECKPOINTS: [&str; 4] = [
     "log-start-offset-checkpoint",
@@ -140,11 +144,11 @@ async fn a_successor_in_another_log_directory_purges_the_first_and_may_move_ther
 async fn many_recreated_partitions_share_one_rewrite_of_the_checkpoints() {
     let (node, _clock) = Node::in_frozen_time();
     let life = node.start();
-    let record = crate::support::batches::batch(&[(b"v", crate::support::broker::now())], None);
+    let record = batch(&[(b"v", now())], None);
     for rewrites in [0, 1] {
         life.create("t", 20, &[]);
         for partition in 0..20 {
-            life.send("t", partition, highwater::broker::Acks::All, &record).await.unwrap();
+            life.send("t", partition, Acks::All, &record).await.unwrap();
         }
         assert_eq!(*node.faults.cleaner_checkpoints.borrow(), rewrites);
         life.delete("t");
@@ -188,4 +192,27 @@ async fn a_topic_with_the_longest_name_is_deleted_and_created_again() {
     life.broker.run_due_jobs();
     assert_eq!(node.names("x"), [""; 0]);
     life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_successor_gets_a_marker_only_if_the_transaction_has_written_to_it() {
+    for (writes_again, end) in [(false, 0), (true, 2)] {
+        let node = Node::new();
+        let life = node.start();
+        life.create("t", 1, &[]);
+        let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+        producer.send(&life).await.unwrap();
+        life.delete("t");
+        life.create("t", 1, &[]);
+        if writes_again {
+            producer = producer.with_sequence(0);
+            producer.send(&life).await.unwrap();
+        }
+        producer.end(&life, Outcome::Commit).await;
+        // Returns once the markers of the last transaction are written.
+        Producer::begin(&life, "p", TransactionVersion::V2).await;
+        let read = life.read("t", 0, 0).await.unwrap();
+        assert_eq!((read.high_watermark.get(), read.last_stable_offset.get()), (end, end));
+        life.stop().await;
+    }
 }

@@ -227,7 +227,7 @@ async fn a_partition_without_a_leader_is_not_served_as_empty() {
         described.topics[0].partitions[0].error_code,
     ];
     assert_eq!(codes, [NOT_LEADER_OR_FOLLOWER; 6]);
-    assert_eq!(session.broker.partition_directories(), [""; 0]);
+    assert_eq!(session.broker.partition_directories(), ["__cluster_metadata-0"]);
     let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name("t")]);
     let _: DeleteTopicsResponse = session.call(DELETE_TOPICS, 5, &delete).await;
     session.broker.stop().await;

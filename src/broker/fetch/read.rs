@@ -7,6 +7,7 @@ use super::plan::{
     Allowance, FetchError, check_divergence, check_reader, end_of_epoch, end_of_epoch_unwritten,
 };
 use super::{Fetch, FetchPartition, Fetched, FetchedPartitions, Reader};
+use crate::broker::open_logs::FILES_PER_RESPONSE_MAX;
 use crate::broker::partition::{Ends, Partition};
 use crate::broker::registry::{Lookup, Readable};
 use crate::log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice};
@@ -58,6 +59,10 @@ pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
             allowance.took(fetched.records.len);
             attempt.bytes += fetched.records.len;
             from_files += usize::from(fetched.records.is_in_file());
+            if from_files == *FILES_PER_RESPONSE_MAX {
+                allowance.took(usize::MAX);
+                attempt.immediate = true;
+            }
         }
         attempt.immediate |= answer.as_ref().map_or(true, |fetched| fetched.diverging.is_some());
         attempt.answers.push(answer);

@@ -137,7 +137,7 @@ impl PartitionRegistry {
                 let is_unplaced = all_usable && !self.placement.serves(state.directory_of(node));
                 if (state.leader != node || is_unplaced)
                     && let Lookup::Closed(closed) = self.find(topic, index)
-                    && (closed.lacks_leader() || !self.holds(topic, index))
+                    && (closed.lacks_leader() || self.placement.found(&topic.name, index).is_none())
                     && let Err(error) = closed.open()
                 {
                     closed.report_offline(&error);

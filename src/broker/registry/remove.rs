@@ -12,6 +12,7 @@ use crate::broker::agenda::Job;
 use crate::broker::data_directory::DataDirectory;
 use crate::broker::partition::Partition;
 use crate::broker::topic_partitions::{Slot, TopicPartitions};
+use crate::broker::topics::is_internal;
 use crate::env::{FileSystem, is_no_room};
 use crate::log::remove_log_files;
 use crate::storage::deleted_name;
@@ -48,16 +49,28 @@ impl PartitionRegistry {
         let mut state = slot.lock();
         state.removed = true;
         slot.fetch_interests().wake_all();
+        let name = TopicPartition { topic: topic.name.clone(), partition: slot.index };
         let partition = slot.partition();
         if let Some(partition) = &partition {
             partition.retire();
             slot.set_partition(None);
             // The cleaner stops now, and must not meet a later directory of the same name.
             drop(partition.cleaning().lock());
+            self.orphan_transactions(partition, &name);
         }
-        let name = TopicPartition { topic: topic.name.clone(), partition: slot.index };
         self.forget(&name);
         Some(DeletedLog { name, directory: state.directory.take()?, partition })
+    }
+
+    fn orphan_transactions(&self, partition: &Partition, name: &TopicPartition) {
+        // Coordinators write to their topics without a produce request.
+        if partition.ends().view.first_open.is_none() || is_internal(name.topic.as_str()) {
+            return;
+        }
+        let producers = partition.lock().log.active_producers();
+        for producer in producers.iter().filter(|it| it.transaction_start.is_some()) {
+            self.orphaned_transactions.add(producer.id, name);
+        }
     }
 
     /// Drops what is kept in memory under the name of a deleted partition.

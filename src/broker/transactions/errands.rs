@@ -87,6 +87,8 @@ impl Broker {
         };
         let mut pauses = Pauses::default();
         let mut left = asked.partitions.clone();
+        let orphaned = self.partitions.orphaned_transactions.take(asked.producer.id);
+        left.retain(|partition| !orphaned.contains(partition));
         let topic_id =
             |name: &TopicName| self.metadata.image().topic(name.as_str()).map(|it| it.id);
         let topics: HashMap<_, _> =
@@ -100,6 +102,8 @@ impl Broker {
             // A retry must not reach a later topic of the same name.
             left.retain(|it| topics.get(&it.topic) == Some(&topic_id(&it.topic)));
         }
+        // Those of topics that were deleted meanwhile.
+        self.partitions.orphaned_transactions.take(asked.producer.id);
         self.report_written(shard, asked).await;
     }
 

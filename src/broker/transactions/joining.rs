@@ -54,6 +54,12 @@ impl Broker {
             return Step::Now(request.batches.iter().map(refused).collect());
         };
         let Some(producer) = producer else { return self.produce_admitted(request) };
+        let written = request.batches.iter().filter_map(|batch| match &batch.partition {
+            Lookup::Open(partition) => Some(partition.name()),
+            Lookup::Closed(closed) => Some(closed.name()),
+            Lookup::Unknown => None,
+        });
+        self.partitions.orphaned_transactions.revive(producer.id, written);
         let verifies = self.in_force.get().transaction_partition_verification_enable;
         if transaction.version == TransactionVersion::V1 && !verifies {
             let admit = |batch: &mut ProduceBatch| batch.admission = Ok(Admission::Unverified);

@@ -1,0 +1,50 @@
+//! Transactions that were open in a partition when its topic was deleted.
+//!
+//! The coordinator knows partitions by name only, so it would send their markers to a later topic
+//! of that name. Such a marker is skipped unless the producer has written to the successor too. The
+//! set is kept in memory; after a restart the marker is written, as Kafka always does. It ends no
+//! transaction there and only takes an offset.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::types::{ProducerId, TopicPartition};
+
+/// At most one entry for each transaction that was open; removed when that transaction ends.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct OrphanedTransactions {
+    partitions: Mutex<HashMap<ProducerId, HashSet<TopicPartition>>>,
+    /// Spares produce requests the lock; changed under it.
+    has_any: AtomicBool,
+}
+
+impl OrphanedTransactions {
+    pub(super) fn add(&self, producer: ProducerId, partition: &TopicPartition) {
+        let mut partitions = self.partitions.lock();
+        partitions.entry(producer).or_default().insert(partition.clone());
+        self.has_any.store(true, Ordering::Release);
+    }
+
+    /// The producer is about to write to these partitions, which then need its marker.
+    pub(in crate::broker) fn revive(
+        &self,
+        producer: ProducerId,
+        written: impl Iterator<Item = TopicPartition>,
+    ) {
+        if self.has_any.load(Ordering::Acquire)
+            && let Some(orphaned) = self.partitions.lock().get_mut(&producer)
+        {
+            written.for_each(|partition| _ = orphaned.remove(&partition));
+        }
+    }
+
+    /// Removes and returns the partitions that need no marker of this producer.
+    pub(in crate::broker) fn take(&self, producer: ProducerId) -> HashSet<TopicPartition> {
+        let mut partitions = self.partitions.lock();
+        let orphaned = partitions.remove(&producer).unwrap_or_default();
+        self.has_any.store(!partitions.is_empty(), Ordering::Release);
+        orphaned
+    }
+}
