@@ -1,21 +1,25 @@
 //! Memory of long answers: taken out of the byte budget before an answer is built, given back when the peer has it.
 //!
-//! They may have [`BUDGET_SHARE`] of the budget, so that peers that ask for everything and read nothing cost others their long
+//! They have a pool of their own, so that peers that ask for everything and read nothing cost others their long
 //! answers and not their requests.
 //!
 //! Pages of a file that are lent to a socket (`sendfile`) are memory of another kind: the system can't take them back before the peer
 //! has read them, and counts them against the limit of the process. Where there is one, only some connections may be lent any.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, Pool};
 
-/// The part of the budget that long answers may have, one byte in so many.
-const BUDGET_SHARE: usize = 4;
+/// One response may take one byte in so many of the whole budget.
+const RESPONSE_SHARE: usize = 2;
+
+/// Refusals of responses that can never fit are logged at most this often.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One connection may be lent pages for so many bytes of the limit: four times what its socket holds on to at worst, since the page cache
 /// keeps pages in runs of up to 2 MiB that go as a whole, and what is lent may lie in two.
@@ -27,8 +31,10 @@ const WAIT: Duration = Duration::from_secs(30);
 /// Memory of all long answers of a broker.
 #[derive(Debug)]
 pub struct AnswerMemory {
-    budget: Arc<ByteBudget>,
-    share: Arc<ByteBudget>,
+    pool: Arc<ByteBudget>,
+    response_bytes_max: usize,
+    /// From when on the next refusal is logged, in seconds of the monotonic clock.
+    next_refusal_log: AtomicU64,
     borrowers: Arc<Semaphore>,
     wait: Duration,
 }
@@ -36,18 +42,38 @@ pub struct AnswerMemory {
 /// Memory of one answer; dropping it gives it back.
 #[derive(Debug)]
 pub struct AnswerPermit {
-    whole: BytePermit,
-    share: BytePermit,
+    permit: BytePermit,
 }
 
 impl AnswerMemory {
     /// Nothing taken yet, in a process that may have `limit_bytes` in all, or any.
     pub fn new(budget: Arc<ByteBudget>, limit_bytes: Option<u64>) -> Arc<Self> {
-        let share = ByteBudget::new(budget.limit_bytes() / BUDGET_SHARE);
         let borrowers =
             limit_bytes.and_then(|limit| usize::try_from(limit / LIMIT_BYTES_PER_BORROWER).ok());
         let borrowers = Arc::new(Semaphore::new(borrowers.unwrap_or(Semaphore::MAX_PERMITS)));
-        Arc::new(Self { budget, share, borrowers, wait: WAIT })
+        Arc::new(Self {
+            pool: budget.pool(Pool::Responses),
+            response_bytes_max: budget.limit_bytes() / RESPONSE_SHARE,
+            next_refusal_log: AtomicU64::new(0),
+            borrowers,
+            wait: WAIT,
+        })
+    }
+
+    /// The limit of the pool.
+    pub(crate) fn limit_bytes(&self) -> usize {
+        self.pool.limit_bytes()
+    }
+
+    /// The largest response that is built at all. One above the pool's limit is built alone.
+    pub(crate) fn response_bytes_max(&self) -> usize {
+        self.response_bytes_max
+    }
+
+    /// Notes that a response was refused; true if it is time to log one. `now` is monotonic.
+    pub(crate) fn note_refusal(&self, now: Duration) -> bool {
+        let next = |due| (now.as_secs() >= due).then(|| (now + REFUSAL_LOG_INTERVAL).as_secs());
+        self.next_refusal_log.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
     }
 
     /// Lets one more connection be lent pages of files while it holds this; `None` if it must be sent copies.
@@ -57,39 +83,36 @@ impl AnswerMemory {
 
     /// Bytes taken now.
     pub fn used_bytes(&self) -> usize {
-        self.share.used_bytes()
+        self.pool.used_bytes()
     }
 
     /// Takes memory for an answer of about `bytes`, waiting while others have it; `None` if they keep it for too long. An
     /// answer that never fits gets all there is: such answers are built one at a time. Cancel safe.
     pub async fn take(&self, bytes: usize) -> Option<AnswerPermit> {
-        let bytes = bytes.min(self.share.limit_bytes());
-        let take = async {
-            let share = self.share.take(bytes).await?;
-            let whole = self.budget.take(bytes).await?;
-            Some(AnswerPermit { whole, share })
-        };
-        timeout(self.wait, take).await.ok().flatten()
+        let take = self.pool.take(bytes.min(self.pool.limit_bytes()));
+        timeout(self.wait, take).await.ok().flatten().map(AnswerPermit::of)
     }
 
     /// Takes memory if it is there now.
     pub fn try_take(&self, bytes: usize) -> Option<AnswerPermit> {
-        let share = self.share.try_take(bytes)?;
-        let whole = self.budget.try_take(bytes)?;
-        Some(AnswerPermit { whole, share })
+        self.pool.try_take(bytes).map(AnswerPermit::of)
     }
 }
 
 impl AnswerPermit {
+    /// Memory of any pool that stays with a response.
+    pub(crate) fn of(permit: BytePermit) -> Self {
+        Self { permit }
+    }
+
     /// Bytes held.
     pub fn bytes(&self) -> usize {
-        self.share.bytes()
+        self.permit.bytes()
     }
 
     /// Holds what the answer has turned out to take.
     pub fn resize(&mut self, bytes: usize) {
-        self.whole.resize(bytes);
-        self.share.resize(bytes);
+        self.permit.resize(bytes);
     }
 }
 
@@ -100,9 +123,9 @@ mod tests {
     #[tokio::test]
     async fn answers_wait_for_their_part_of_the_budget_and_are_refused_in_the_end() {
         let budget = ByteBudget::new(400);
-        let (share, borrowers) = (ByteBudget::new(100), Arc::new(Semaphore::new(0)));
-        let wait = Duration::from_millis(1);
-        let answers = AnswerMemory { budget: Arc::clone(&budget), share, borrowers, wait };
+        let answers = Arc::into_inner(AnswerMemory::new(Arc::clone(&budget), None));
+        let answers =
+            AnswerMemory { wait: Duration::from_millis(1), ..answers.expect("not shared") };
         let mut first = answers.take(60).await.expect("room");
         assert_eq!((answers.used_bytes(), budget.used_bytes()), (60, 60));
         assert!(answers.take(60).await.is_none(), "nobody gave anything back");

@@ -6,12 +6,11 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
 use super::chunk::Memory;
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, Pool};
 
 /// First chunk of a log in bytes: of many partitions most get a few records now and then.
 pub(super) const CHUNK_BYTES_FIRST: usize = 1 << 10;
@@ -22,17 +21,12 @@ pub(super) const CHUNK_BYTES_MAX: usize = 1 << 20;
 
 /// Sizes of pooled chunks: 1 KiB, doubling, to 1 MiB.
 const CLASSES: usize = 11;
-/// The part of the budget that tails may take; the rest stays for requests and responses.
-const BUDGET_SHARE: usize = 4;
 /// Most bytes kept for the next taker while nobody uses them.
 const FREE_BYTES_MAX: usize = 16 << 20;
 
 /// Lends memory to the tails of logs; all it holds is counted against one budget.
 pub struct TailPool {
     budget: Arc<ByteBudget>,
-    limit_bytes: usize,
-    /// Lent and free together.
-    held_bytes: AtomicUsize,
     free: Mutex<FreeChunks>,
 }
 
@@ -50,35 +44,32 @@ struct Counted {
 
 impl fmt::Debug for TailPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TailPool({} of {} bytes)", self.held_bytes(), self.limit_bytes)
+        write!(f, "TailPool({} of {} bytes)", self.held_bytes(), self.budget.limit_bytes())
     }
 }
 
 impl TailPool {
-    /// A pool that takes at most a quarter of `budget`.
+    /// A pool that takes its memory from the tail cache's pool of `budget`.
     pub fn new(budget: Arc<ByteBudget>) -> Arc<Self> {
-        let limit_bytes = budget.limit_bytes() / BUDGET_SHARE;
-        Arc::new(Self {
-            budget,
-            limit_bytes,
-            held_bytes: AtomicUsize::new(0),
-            free: Mutex::default(),
-        })
+        Arc::new(Self { budget: budget.pool(Pool::TailCache), free: Mutex::default() })
     }
 
     /// Bytes held, lent or free.
     pub fn held_bytes(&self) -> usize {
-        self.held_bytes.load(Ordering::Relaxed)
+        self.budget.used_bytes()
     }
 
     /// Gives back what nobody uses.
     pub fn trim(&self) {
         let free = std::mem::take(&mut *self.free.lock());
-        self.held_bytes.fetch_sub(free.bytes, Ordering::Relaxed);
+        drop(free);
     }
 
     /// Memory for at least `len` bytes, or `None` if the budget has no room.
     pub(super) fn lease(self: &Arc<Self>, len: usize) -> Option<Lease> {
+        if self.budget.is_short() {
+            self.trim();
+        }
         let capacity = capacity_for(len);
         if let Some(counted) = self.free.lock().pop(capacity) {
             return Some(Lease { counted: Some(counted), pool: Arc::clone(self) });
@@ -92,21 +83,14 @@ impl TailPool {
     }
 
     fn allocate(&self, capacity: usize) -> Option<Counted> {
-        let within =
-            |held: usize| held.checked_add(capacity).filter(|&sum| sum <= self.limit_bytes);
-        self.held_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within).ok()?;
-        let Some(permit) = self.budget.try_take(capacity) else {
-            self.held_bytes.fetch_sub(capacity, Ordering::Relaxed);
-            return None;
-        };
+        let permit = self.budget.try_take(capacity)?;
         Some(Counted { memory: Memory::zeroed(capacity), _permit: permit })
     }
 
     fn take_back(&self, counted: Counted) {
-        let capacity = counted.memory.capacity();
-        let refused = self.free.lock().push(counted);
-        if refused.is_some() {
-            self.held_bytes.fetch_sub(capacity, Ordering::Relaxed);
+        if !self.budget.is_short() {
+            let surplus = self.free.lock().push(counted);
+            drop(surplus);
         }
     }
 }

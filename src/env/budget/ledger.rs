@@ -1,0 +1,304 @@
+//! The counters and queues behind a budget and all its pools.
+//!
+//! Each pool has a queue in order of arrival. Its first waiter is *protected*: later takers may
+//! overtake it only with memory that it does not need, so it waits for those who came before it and
+//! for nobody else. Small takers can always overtake within [`EXPRESS_SHARE`] of the pool, so a
+//! large waiter behind a stalled peer does not stop ordinary traffic. A waiter that cannot fit
+//! beside long-lived state is not protected: it would block the pool to no purpose.
+//!
+//! Counters change under one lock, which is held for arithmetic only, and are read without it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::pool::{Pool, Role};
+
+/// Small takers that overtake a waiter may together hold one byte in so many of their pool.
+const EXPRESS_SHARE: usize = 16;
+
+/// A taker is small up to one byte in so many of its pool.
+const SMALL_SHARE: usize = 64;
+
+/// One byte in so many of the budget is never given to long-lived state and caches.
+const REQUESTS_RESERVE_SHARE: usize = 8;
+
+const POOLS: usize = Pool::ALL.len();
+
+/// A place in a queue; later arrivals have larger ones.
+pub(super) type Ticket = u64;
+
+#[derive(Debug)]
+pub(super) struct Ledger {
+    limit_bytes: usize,
+    used_bytes: AtomicUsize,
+    used_by_pool: [AtomicUsize; POOLS],
+    waiters: [AtomicUsize; POOLS],
+    is_short: AtomicBool,
+    queues: Mutex<[Queue; POOLS]>,
+    /// Notified when a waiter joins a queue.
+    enqueued: Notify,
+}
+
+// No caller's code runs between two changes that belong together.
+impl UnwindSafe for Ledger {}
+impl RefUnwindSafe for Ledger {}
+
+/// What one permit holds.
+#[derive(Debug, Default)]
+pub(super) struct Grant {
+    bytes: usize,
+    /// The waiter that was overtaken, and with how many of these bytes.
+    overtook: Option<(Ticket, usize)>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    next_ticket: Ticket,
+    waiting: BTreeMap<Ticket, Waiter>,
+    /// Granted, but not yet collected by their waiters.
+    granted: HashMap<Ticket, Grant>,
+    protected: Option<Protected>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    bytes: usize,
+    waker: Option<Waker>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Protected {
+    ticket: Ticket,
+    bytes: usize,
+    /// Held by those who overtook it.
+    overtaken_bytes: usize,
+}
+
+impl Grant {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Ledger {
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        Self {
+            limit_bytes,
+            used_bytes: AtomicUsize::new(0),
+            used_by_pool: Default::default(),
+            waiters: Default::default(),
+            is_short: AtomicBool::new(false),
+            queues: Mutex::default(),
+            enqueued: Notify::new(),
+        }
+    }
+
+    pub(super) fn limit_bytes(&self) -> usize {
+        self.limit_bytes
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.used_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn used_by(&self, pool: Pool) -> usize {
+        self.used_by_pool[pool as usize].load(Ordering::Relaxed)
+    }
+
+    pub(super) fn waiters(&self, pool: Pool) -> usize {
+        self.waiters[pool as usize].load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_wanted(&self) -> bool {
+        Pool::ALL.into_iter().any(|pool| self.waiters(pool) > 0)
+    }
+
+    pub(super) async fn wanted(&self) {
+        loop {
+            let enqueued = self.enqueued.notified();
+            if self.is_wanted() {
+                return;
+            }
+            enqueued.await;
+        }
+    }
+
+    /// Grows `grant` to `bytes` if a newcomer may have the difference now.
+    pub(super) fn try_grow(&self, pool: Pool, grant: &mut Grant, bytes: usize) -> bool {
+        let mut queues = self.queues.lock();
+        self.admit_later(pool, &mut queues[pool as usize], grant, bytes - grant.bytes)
+    }
+
+    /// Sets `grant` to `bytes` whatever the limits say.
+    pub(super) fn resize(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
+        let mut queues = self.queues.lock();
+        if bytes >= grant.bytes {
+            self.charge(pool, grant, bytes - grant.bytes);
+        } else {
+            self.shrink(pool, &mut queues[pool as usize], grant, bytes);
+        }
+        self.serve(&mut queues);
+    }
+
+    pub(super) fn enqueue(&self, pool: Pool, bytes: usize) -> Ticket {
+        let mut queues = self.queues.lock();
+        let queue = &mut queues[pool as usize];
+        let ticket = queue.next_ticket;
+        queue.next_ticket += 1;
+        queue.waiting.insert(ticket, Waiter { bytes, waker: None });
+        self.serve(&mut queues);
+        drop(queues);
+        self.enqueued.notify_waiters();
+        ticket
+    }
+
+    pub(super) fn poll_grant(&self, pool: Pool, ticket: Ticket, cx: &Context<'_>) -> Poll<Grant> {
+        let queue = &mut self.queues.lock()[pool as usize];
+        if let Some(waiter) = queue.waiting.get_mut(&ticket) {
+            waiter.waker = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(queue.granted.remove(&ticket).expect("a ticket is waiting or granted"))
+    }
+
+    /// Takes a ticket out of its queue, and returns its grant unless that was collected.
+    pub(super) fn leave(&self, pool: Pool, ticket: Ticket) {
+        let mut queues = self.queues.lock();
+        let queue = &mut queues[pool as usize];
+        if let Some(mut grant) = queue.granted.remove(&ticket) {
+            self.shrink(pool, queue, &mut grant, 0);
+        } else if queue.waiting.remove(&ticket).is_none() {
+            return;
+        }
+        self.serve(&mut queues);
+    }
+
+    /// Grants what can be granted. Later stages of a request come first: they free memory.
+    fn serve(&self, queues: &mut [Queue; POOLS]) {
+        let mut is_short = false;
+        for pool in Pool::ALL.into_iter().rev() {
+            let queue = &mut queues[pool as usize];
+            if queue.waiting.is_empty() && self.waiters(pool) == 0 {
+                continue;
+            }
+            self.serve_pool(pool, queue);
+            self.waiters[pool as usize].store(queue.waiting.len(), Ordering::Release);
+            is_short |= queue.protected.is_some_and(|first| !self.fits_budget(pool, first.bytes));
+        }
+        self.is_short.store(is_short, Ordering::Release);
+    }
+
+    fn serve_pool(&self, pool: Pool, queue: &mut Queue) {
+        let capacity = self.capacity(pool);
+        let previous = queue.protected.take();
+        let mut after = Bound::Unbounded;
+        while let Some((&ticket, waiter)) = queue.waiting.range((after, Bound::Unbounded)).next() {
+            after = Bound::Excluded(ticket);
+            let (bytes, mut grant) = (waiter.bytes, Grant::default());
+            if bytes > capacity {
+                continue;
+            }
+            if queue.protected.is_none() {
+                let kept = previous.filter(|previous| previous.ticket == ticket);
+                let first = kept.unwrap_or(Protected { ticket, bytes, overtaken_bytes: 0 });
+                if !self.admits_first(pool, first) {
+                    queue.protected = Some(first);
+                    continue;
+                }
+                self.charge(pool, &mut grant, bytes);
+            } else if !self.admit_later(pool, queue, &mut grant, bytes) {
+                continue;
+            }
+            queue.granted.insert(ticket, grant);
+            if let Some(waker) = queue.waiting.remove(&ticket).and_then(|waiter| waiter.waker) {
+                waker.wake();
+            }
+        }
+    }
+
+    fn admits_first(&self, pool: Pool, first: Protected) -> bool {
+        let limit = pool.limit_bytes(self.limit_bytes);
+        // The express share is on top: otherwise a waiter for the whole pool would never be served.
+        let express = first.overtaken_bytes.min(limit / EXPRESS_SHARE);
+        let used = self.used_by(pool);
+        let is_alone = pool.role() == Role::Completion && used <= first.overtaken_bytes;
+        used.saturating_sub(express).saturating_add(first.bytes) <= limit
+            && (is_alone || self.fits_budget(pool, first.bytes))
+    }
+
+    /// Adds `bytes` to `grant` if they fit and the protected waiter, if any, does not need them.
+    fn admit_later(&self, pool: Pool, queue: &mut Queue, grant: &mut Grant, bytes: usize) -> bool {
+        let limit = pool.limit_bytes(self.limit_bytes);
+        let gives_way = pool.role() == Role::Cache && self.is_short();
+        let fits_pool = self.used_by(pool).saturating_add(bytes) <= limit;
+        if gives_way || !fits_pool || !self.fits_budget(pool, bytes) {
+            return false;
+        }
+        if let Some(first) = &mut queue.protected {
+            let spare = self.capacity(pool).saturating_sub(first.bytes);
+            let express = if bytes <= limit / SMALL_SHARE { limit / EXPRESS_SHARE } else { 0 };
+            if first.overtaken_bytes.saturating_add(bytes) > spare.max(express) {
+                return false;
+            }
+            first.overtaken_bytes += bytes;
+            let before = grant.overtook.filter(|(ticket, _)| *ticket == first.ticket);
+            grant.overtook = Some((first.ticket, bytes + before.map_or(0, |(_, bytes)| bytes)));
+        }
+        self.charge(pool, grant, bytes);
+        true
+    }
+
+    fn fits_budget(&self, pool: Pool, bytes: usize) -> bool {
+        let leaves_reserve = || {
+            let held = self.used_as(Role::State).saturating_add(self.used_as(Role::Cache));
+            let limit = self.limit_bytes - self.limit_bytes / REQUESTS_RESERVE_SHARE;
+            held.saturating_add(bytes) <= limit
+        };
+        self.used_bytes().checked_add(bytes).is_some_and(|sum| sum <= self.limit_bytes)
+            && (matches!(pool.role(), Role::Transient | Role::Completion) || leaves_reserve())
+    }
+
+    /// The most that a waiter of `pool` can get by waiting.
+    fn capacity(&self, pool: Pool) -> usize {
+        let limit = pool.limit_bytes(self.limit_bytes);
+        match pool.role() {
+            Role::Transient => {
+                limit.min(self.limit_bytes.saturating_sub(self.used_as(Role::State)))
+            }
+            Role::Completion | Role::State | Role::Cache => limit,
+        }
+    }
+
+    fn used_as(&self, role: Role) -> usize {
+        let pools = Pool::ALL.into_iter().filter(|pool| pool.role() == role);
+        pools.map(|pool| self.used_by(pool)).sum()
+    }
+
+    fn charge(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
+        self.used_by_pool[pool as usize].fetch_add(bytes, Ordering::Relaxed);
+        self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        grant.bytes += bytes;
+    }
+
+    fn shrink(&self, pool: Pool, queue: &mut Queue, grant: &mut Grant, bytes: usize) {
+        self.used_by_pool[pool as usize].fetch_sub(grant.bytes - bytes, Ordering::Relaxed);
+        self.used_bytes.fetch_sub(grant.bytes - bytes, Ordering::Relaxed);
+        grant.bytes = bytes;
+        let Some((ticket, overtaken)) = &mut grant.overtook else { return };
+        let returned = overtaken.saturating_sub(bytes);
+        *overtaken -= returned;
+        if let Some(first) = queue.protected.as_mut().filter(|first| first.ticket == *ticket) {
+            first.overtaken_bytes = first.overtaken_bytes.saturating_sub(returned);
+        }
+    }
+}

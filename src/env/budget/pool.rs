@@ -1,0 +1,90 @@
+//! The pools of the byte budget and their limits.
+
+/// What memory is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pool {
+    /// Request frames and unsent bytes of connections.
+    Requests,
+    /// Decoded requests, with the part of their responses that grows with the request.
+    DecodedRequests,
+    /// Responses that grow with the broker's state, while they are built and sent.
+    Responses,
+    /// Batches being decompressed or recompressed.
+    Decompression,
+    /// The cached tails of logs.
+    TailCache,
+    /// The key maps of the log cleaner.
+    Cleaner,
+    /// Groups, committed offsets and transactional ids.
+    Coordinators,
+    /// The state of idempotent and transactional producers in partitions.
+    ProducerState,
+    /// Incremental fetch sessions.
+    FetchSessions,
+}
+
+impl Pool {
+    /// Every pool, in the order of the variants.
+    pub(crate) const ALL: [Self; 9] = [
+        Self::Requests,
+        Self::DecodedRequests,
+        Self::Responses,
+        Self::Decompression,
+        Self::TailCache,
+        Self::Cleaner,
+        Self::Coordinators,
+        Self::ProducerState,
+        Self::FetchSessions,
+    ];
+
+    /// The value of the `pool` label in metrics.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Requests => "requests",
+            Self::DecodedRequests => "decoded_requests",
+            Self::Responses => "responses",
+            Self::Decompression => "decompression",
+            Self::TailCache => "tails",
+            Self::Cleaner => "cleaner",
+            Self::Coordinators => "coordinators",
+            Self::ProducerState => "producer_state",
+            Self::FetchSessions => "fetch_sessions",
+        }
+    }
+
+    /// The most that this pool may hold of a budget of `budget_bytes`.
+    pub(super) fn limit_bytes(self, budget_bytes: usize) -> usize {
+        match self {
+            Self::Requests => budget_bytes,
+            Self::DecodedRequests | Self::Coordinators | Self::Decompression => budget_bytes / 2,
+            Self::Responses | Self::TailCache | Self::Cleaner | Self::ProducerState => {
+                budget_bytes / 4
+            }
+            Self::FetchSessions => budget_bytes / 8,
+        }
+    }
+
+    /// How the pool behaves when the whole budget is short.
+    pub(super) fn role(self) -> Role {
+        match self {
+            Self::Requests | Self::Decompression => Role::Transient,
+            Self::DecodedRequests | Self::Responses => Role::Completion,
+            Self::Cleaner | Self::Coordinators | Self::ProducerState => Role::State,
+            Self::TailCache | Self::FetchSessions => Role::Cache,
+        }
+    }
+}
+
+/// How a pool behaves when the whole budget is short.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Held while a request is in progress.
+    Transient,
+    /// Needed to complete a request that already holds memory. If it had to wait for the whole
+    /// budget, requests could wait for each other, so one at a time may exceed the budget.
+    Completion,
+    /// Held for long: waiting for it to be released is pointless.
+    State,
+    /// Can be dropped, and does not grow while anyone waits for the whole budget.
+    Cache,
+}

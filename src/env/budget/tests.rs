@@ -1,0 +1,152 @@
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use super::*;
+
+#[test]
+fn a_permit_grows_beyond_the_budget_and_everyone_else_is_refused_until_it_shrinks() {
+    let budget = ByteBudget::new(10);
+    let mut permit = budget.try_take(4).expect("room");
+    permit.resize(14);
+    assert_eq!((budget.used_bytes(), permit.bytes()), (14, 14));
+    assert!(budget.try_take(1).is_none());
+    permit.resize(9);
+    assert!(budget.try_take(1).is_some());
+    drop(permit);
+    assert_eq!(budget.used_bytes(), 0);
+}
+
+#[tokio::test]
+async fn whoever_waits_hears_of_a_permit_that_shrinks() {
+    let budget = ByteBudget::new(10);
+    let mut permit = budget.try_take(10).expect("room");
+    let waiting = crate::env::spawn({
+        let budget = Arc::clone(&budget);
+        async move { budget.take(5).await.map(|permit| permit.bytes()) }
+    });
+    while !budget.is_wanted() {
+        tokio::task::yield_now().await;
+    }
+    permit.resize(5);
+    assert_eq!(waiting.await.expect("no panic"), Some(5));
+    assert!(!budget.is_wanted());
+}
+
+#[test]
+fn a_pool_is_held_to_its_own_limit_and_to_that_of_the_budget() {
+    let budget = ByteBudget::new(100);
+    let responses = budget.pool(Pool::Responses);
+    let held = responses.try_take(20).expect("within a quarter");
+    assert!(budget.pool(Pool::Responses).try_take(6).is_none());
+    let _requests = budget.try_take(78).expect("within the budget");
+    assert!(responses.try_take(5).is_none());
+    assert_eq!((responses.used_bytes(), budget.used_bytes()), (20, 98));
+    drop(held);
+    assert_eq!((responses.used_bytes(), budget.used_bytes()), (0, 78));
+}
+
+type Taking<'a> = Pin<Box<dyn Future<Output = Option<BytePermit>> + 'a>>;
+
+fn poll(taking: &mut Taking<'_>) -> Option<BytePermit> {
+    match taking.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(permit) => Some(permit.expect("within the limit")),
+        Poll::Pending => None,
+    }
+}
+
+fn queued(budget: &Arc<ByteBudget>, bytes: usize) -> Taking<'_> {
+    let mut taking: Taking<'_> = Box::pin(budget.take(bytes));
+    assert!(poll(&mut taking).is_none(), "{bytes} bytes are not free");
+    taking
+}
+
+#[test]
+fn a_steady_load_of_small_takers_does_not_starve_a_large_one() {
+    let budget = ByteBudget::new(1_000);
+    let mut load: std::collections::VecDeque<_> = (0..90).map(|_| budget.try_take(10)).collect();
+    let mut large = queued(&budget, 800);
+    // Each small permit that is released is asked for again at once.
+    for _ in 0..90 {
+        load.pop_front();
+        load.push_back(budget.try_take(10));
+    }
+    assert!(poll(&mut large).is_some());
+}
+
+#[test]
+fn waiters_of_equal_size_are_served_in_the_order_of_their_arrival() {
+    let budget = ByteBudget::new(1_000);
+    let mut held = budget.try_take(600);
+    let mut waiters: Vec<_> = (0..5).map(|_| queued(&budget, 600)).collect();
+    while !waiters.is_empty() {
+        drop(held);
+        assert!(budget.try_take(600).is_none(), "a newcomer goes behind them");
+        assert!(waiters[1..].iter_mut().all(|later| poll(later).is_none()));
+        held = poll(&mut waiters.remove(0));
+        assert!(held.is_some());
+    }
+}
+
+#[test]
+fn small_takers_pass_a_waiter_behind_a_stalled_holder_without_end() {
+    let budget = ByteBudget::new(1_000);
+    let _stalled = budget.try_take(600).expect("free");
+    let _large = queued(&budget, 1_000);
+    for _ in 0..1_000 {
+        assert!(budget.try_take(10).is_some());
+    }
+}
+
+#[test]
+fn a_waiter_that_cannot_fit_beside_long_lived_state_holds_up_nobody() {
+    let budget = ByteBudget::new(1_000);
+    let state = budget.pool(Pool::Coordinators).try_take(500).expect("half");
+    let mut large = queued(&budget, 900);
+    assert!(budget.try_take(500).is_some());
+    assert!(!budget.is_short(), "nobody gives memory up for it");
+    drop(state);
+    assert!(poll(&mut large).is_some());
+}
+
+#[test]
+fn requests_that_fill_the_budget_are_completed_one_at_a_time() {
+    let budget = ByteBudget::new(1_000);
+    let _frames = budget.try_take(1_000).expect("free");
+    for pool in [Pool::DecodedRequests, Pool::Responses] {
+        let pool = budget.pool(pool);
+        let first = poll(&mut (Box::pin(pool.take(100)) as Taking<'_>)).expect("no deadlock");
+        let mut second = queued(&pool, 100);
+        drop(first);
+        assert!(poll(&mut second).is_some());
+    }
+}
+
+#[test]
+fn state_and_caches_together_leave_an_eighth_to_requests() {
+    let budget = ByteBudget::new(800);
+    let fill = |pool| std::iter::from_fn(|| budget.pool(pool).try_take(1)).collect::<Vec<_>>();
+    let pools = [Pool::TailCache, Pool::Cleaner, Pool::ProducerState, Pool::Coordinators];
+    let _held = pools.map(fill);
+    assert!(budget.try_take(100).is_some());
+}
+
+#[test]
+fn caches_do_not_grow_while_the_budget_is_short() {
+    let budget = ByteBudget::new(1_000);
+    let _held = budget.try_take(600).expect("free");
+    let large = queued(&budget, 600);
+    assert!(budget.pool(Pool::TailCache).try_take(1).is_none());
+    drop(large);
+    assert!(budget.pool(Pool::TailCache).try_take(1).is_some());
+}
+
+#[test]
+fn a_cancelled_waiter_returns_what_it_was_granted() {
+    let budget = ByteBudget::new(1_000);
+    let held = budget.try_take(600).expect("free");
+    let (first, mut second) = (queued(&budget, 600), queued(&budget, 600));
+    drop(held);
+    drop(first);
+    drop(poll(&mut second).expect("its turn"));
+    assert_eq!((budget.used_bytes(), budget.is_wanted()), (0, false));
+}
