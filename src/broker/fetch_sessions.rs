@@ -7,6 +7,9 @@
 //! The cache holds a limited number of sessions. A full one gives a place away if its least used session has not been used for
 //! two minutes, or if one that is older than that is smaller than the new one; else the client goes without a session.
 //!
+//! Sessions count against their pool of the byte budget. When it is full, idle sessions are
+//! evicted; if that is not enough, a new session is not opened and one that grows is closed.
+//!
 //! Locks: the cache for begin and finish, each session for itself; both only for the moment, never across a read.
 
 mod cache;
@@ -19,13 +22,21 @@ use parking_lot::Mutex;
 
 use self::cache::SessionCache;
 use self::session::Session;
-use crate::env::Random;
+use super::fetch::{Changes, Reader, Watch, Watcher};
+use crate::env::{ByteBudget, BytePermit, Pool, Random};
+use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 /// Id of "no session".
 pub const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
+
+/// Memory that a fetch takes for each partition that it reads.
+const READ_BYTES: usize = 1024;
+
+/// So many partitions of a session are read whatever memory there is.
+const UNCOUNTED_READS_MAX: usize = 32;
 
 /// A topic as the client names it: by id from Fetch v13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -111,10 +122,43 @@ pub enum MustSend {
     Error,
 }
 
+/// What decides the result of a read beside the partition and the client's position in it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Conditions {
+    pub(crate) isolation: Option<Isolation>,
+    pub(crate) reader: Option<Reader>,
+    /// A log directory that goes offline does not tell each of its partitions.
+    pub(crate) offline_directories: usize,
+}
+
+/// What a session needs to know of the partitions that a fetch has read, by their index in it.
+pub(super) trait Readings {
+    /// The topic that was read; `None` if there is none.
+    fn topic_id(&self, index: usize) -> Option<TopicId>;
+    /// A watch on the partition, if reading it again would give nothing new until that reports.
+    fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch>;
+}
+
+/// Nothing is known, so every partition is read each time.
+struct Unwatched;
+
+impl Readings for Unwatched {
+    fn topic_id(&self, _: usize) -> Option<TopicId> {
+        None
+    }
+
+    fn watch_if_idle(&self, _: usize, _: &dyn Fn() -> Watcher) -> Option<Watch> {
+        None
+    }
+}
+
 /// All sessions of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
     cache: Mutex<SessionCache>,
+    pool: Arc<ByteBudget>,
+    /// For the partitions that a fetch reads without its request naming them.
+    reads: Arc<ByteBudget>,
 }
 
 /// A fetch on its way.
@@ -128,8 +172,32 @@ pub struct SessionFetch {
 #[derive(Debug)]
 enum Kind {
     Sessionless,
-    Full { uses_topic_ids: bool },
-    Incremental { session: Arc<Mutex<Session>>, epoch: i32 },
+    Full { uses_topic_ids: bool, conditions: Conditions },
+    Incremental(Incremental),
+}
+
+#[derive(Debug)]
+struct Incremental {
+    session: Arc<Mutex<Session>>,
+    changes: Arc<Changes>,
+    epoch: i32,
+    /// Covers reading the partitions.
+    memory: BytePermit,
+    /// Some active partitions are left to the next fetch, so this one must not wait.
+    is_partial: bool,
+}
+
+impl Incremental {
+    /// The active partitions of `session`, or as many of them as there is memory to read.
+    fn select(&mut self, session: &Session) -> Vec<(SessionPartition, SessionAsk)> {
+        let active = session.active();
+        let mut count = active.len();
+        while count > UNCOUNTED_READS_MAX && !self.memory.try_grow(count * READ_BYTES) {
+            count /= 2;
+        }
+        self.is_partial = count < active.len();
+        active.take(count).collect()
+    }
 }
 
 /// What to send.
@@ -153,7 +221,21 @@ pub enum Included {
 impl FetchSessions {
     /// A cache of `slots` sessions; 0 turns sessions off.
     pub fn new(slots: usize) -> Self {
-        Self { cache: Mutex::new(SessionCache::new(slots)) }
+        Self::within(slots, &ByteBudget::new(usize::MAX))
+    }
+
+    /// As [`FetchSessions::new`], counted against `budget`.
+    pub(super) fn within(slots: usize, budget: &ByteBudget) -> Self {
+        Self {
+            cache: Mutex::new(SessionCache::new(slots)),
+            pool: budget.pool(Pool::FetchSessions),
+            reads: budget.pool(Pool::DecodedRequests),
+        }
+    }
+
+    /// Closes the sessions that are not in use.
+    pub(super) fn evict_idle(&self, now: Duration) {
+        self.cache.lock().evict_idle(now);
     }
 
     /// Resolves the session of a request. `now` is monotonic.
@@ -162,9 +244,19 @@ impl FetchSessions {
         request: SessionRequest,
         now: Duration,
     ) -> Result<SessionFetch, SessionError> {
+        self.begin_under(request, Conditions::default(), now)
+    }
+
+    /// As [`FetchSessions::begin`]. Idle partitions are left out while `conditions` stay the same.
+    pub(crate) fn begin_under(
+        &self,
+        request: SessionRequest,
+        conditions: Conditions,
+        now: Duration,
+    ) -> Result<SessionFetch, SessionError> {
         let full = request.epoch == INITIAL_EPOCH || request.epoch == FINAL_EPOCH;
         if !full {
-            return self.begin_incremental(request, now);
+            return self.begin_incremental(request, conditions, now);
         }
         if request.session_id != NO_SESSION {
             self.cache.lock().remove(request.session_id);
@@ -172,7 +264,7 @@ impl FetchSessions {
         let kind = if request.epoch == FINAL_EPOCH {
             Kind::Sessionless
         } else {
-            Kind::Full { uses_topic_ids: request.uses_topic_ids }
+            Kind::Full { uses_topic_ids: request.uses_topic_ids, conditions }
         };
         Ok(SessionFetch { partitions: request.asked, kind })
     }
@@ -190,6 +282,7 @@ impl FetchSessions {
     fn begin_incremental(
         &self,
         request: SessionRequest,
+        conditions: Conditions,
         now: Duration,
     ) -> Result<SessionFetch, SessionError> {
         let mut cache = self.cache.lock();
@@ -201,17 +294,47 @@ impl FetchSessions {
         if locked.uses_topic_ids != request.uses_topic_ids {
             return Err(SessionError::TopicIds);
         }
+        let bytes = locked.bytes_with(&request.asked);
+        if bytes > self.pool.limit_bytes() || !cache.grow(&mut locked.memory, bytes, now) {
+            // The client starts again with a full fetch, which is answered without a session.
+            cache.remove(request.session_id);
+            return Err(SessionError::NotFound);
+        }
+        drop(cache);
         locked.update(&request.asked, &request.forgotten);
         if locked.is_empty() {
             drop(locked);
-            cache.remove(request.session_id);
+            self.cache.lock().remove(request.session_id);
             return Ok(SessionFetch { partitions: request.asked, kind: Kind::Sessionless });
         }
-        locked.touch(now);
+        locked.last_used = now;
         locked.epoch = next_epoch(locked.epoch);
-        let (partitions, epoch) = (locked.asks(), locked.epoch);
-        drop(locked);
-        Ok(SessionFetch { partitions, kind: Kind::Incremental { session, epoch } })
+        locked.set_conditions(conditions);
+        locked.activate_changed();
+        // A fetch that still waits in the session has been given up by its client.
+        locked.changes.wake();
+        let mut fetch = Incremental {
+            session: Arc::clone(&session),
+            changes: Arc::clone(&locked.changes),
+            epoch: locked.epoch,
+            memory: self.reads.empty_permit(),
+            is_partial: false,
+        };
+        Ok(SessionFetch { partitions: fetch.select(&locked), kind: Kind::Incremental(fetch) })
+    }
+
+    /// Adds `partitions` to a new session if there is a slot and memory for it.
+    fn admit(&self, session: &mut Session, partitions: &[(SessionPartition, SessionAsk)]) -> bool {
+        let (bytes, now) = (session.bytes_with(partitions), session.created);
+        let mut cache = self.cache.lock();
+        let is_admitted = bytes <= self.pool.limit_bytes()
+            && cache.has_slot_for(partitions.len(), now)
+            && cache.grow(&mut session.memory, bytes, now);
+        drop(cache);
+        if is_admitted {
+            session.update(partitions, &[]);
+        }
+        is_admitted
     }
 }
 
@@ -225,26 +348,79 @@ impl SessionFetch {
         now: Duration,
         random: &dyn Random,
     ) -> Result<SessionReply, SessionError> {
+        self.record(sessions, answers, &Unwatched, now, random)
+    }
+
+    /// As [`SessionFetch::finish`]; partitions that `readings` finds idle are not read again until
+    /// they change.
+    pub(super) fn record(
+        &self,
+        sessions: &FetchSessions,
+        answers: &[Answer],
+        readings: &dyn Readings,
+        now: Duration,
+        random: &dyn Random,
+    ) -> Result<SessionReply, SessionError> {
         debug_assert_eq!(self.partitions.len(), answers.len(), "one answer for each partition");
-        match self.kind {
-            Kind::Sessionless => {
-                Ok(SessionReply { session_id: NO_SESSION, included: Included::All })
+        let session_id = match &self.kind {
+            Kind::Sessionless => NO_SESSION,
+            &Kind::Full { uses_topic_ids, conditions } => {
+                let memory = sessions.pool.empty_permit();
+                let mut session = Session::new(uses_topic_ids, conditions, memory, now);
+                let is_open = sessions.admit(&mut session, &self.partitions)
+                    && session.take_note(&self.partitions, answers, readings, |_| false).is_ok();
+                if is_open { sessions.cache.lock().insert(session, random) } else { NO_SESSION }
             }
-            Kind::Full { uses_topic_ids } => {
-                let session = Session::new(self.partitions, answers, uses_topic_ids, now);
-                let session_id = sessions.cache.lock().insert(session, now, random);
-                Ok(SessionReply { session_id, included: Included::All })
-            }
-            Kind::Incremental { session, epoch } => {
-                let mut session = session.lock();
+            Kind::Incremental(fetch) => {
+                let mut session = fetch.session.lock();
                 // Another request of the session has begun meanwhile: this one was given up by its client.
-                if session.epoch != epoch {
+                if session.epoch != fetch.epoch {
                     return Err(SessionError::WrongEpoch);
                 }
-                let included = Included::Marked(session.take_note(&self.partitions, answers));
-                Ok(SessionReply { session_id: session.id, included })
+                let goes_last = |answer: &Answer| answer.bytes > 0 || fetch.is_partial;
+                let noted = session.take_note(&self.partitions, answers, readings, goes_last);
+                let session_id = session.id;
+                drop(session);
+                let Ok(marks) = noted else {
+                    sessions.cache.lock().remove(session_id);
+                    return Err(SessionError::NotFound);
+                };
+                return Ok(SessionReply { session_id, included: Included::Marked(marks) });
             }
+        };
+        Ok(SessionReply { session_id, included: Included::All })
+    }
+
+    /// False if there is nothing to wait for, or something to read that this fetch leaves out.
+    pub(super) fn may_wait(&self) -> bool {
+        match &self.kind {
+            Kind::Incremental(fetch) => !fetch.is_partial,
+            Kind::Sessionless | Kind::Full { .. } => !self.partitions.is_empty(),
         }
+    }
+
+    /// Where the idle partitions of its session report.
+    pub(super) fn changes(&self) -> Option<&Changes> {
+        match &self.kind {
+            Kind::Incremental(fetch) => Some(&fetch.changes),
+            Kind::Sessionless | Kind::Full { .. } => None,
+        }
+    }
+
+    /// Adds the partitions that have changed meanwhile; true if the fetch is not what it was.
+    pub(super) fn refresh(&mut self) -> bool {
+        let Kind::Incremental(fetch) = &mut self.kind else { return false };
+        let session = Arc::clone(&fetch.session);
+        let mut session = session.lock();
+        if session.epoch != fetch.epoch {
+            fetch.is_partial = true;
+            return true;
+        }
+        let has_changed = session.activate_changed();
+        if has_changed {
+            self.partitions = fetch.select(&session);
+        }
+        has_changed
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod agenda;
 mod answer_memory;
+mod cache_eviction;
 mod checkpoints;
 mod cleaning;
 mod close;
@@ -47,7 +48,7 @@ mod transactions;
 mod usage;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -58,6 +59,7 @@ use self::cleaning::Cleaner;
 pub use self::close::CloseError;
 pub use self::coordinator_shards::CoordinatorError;
 pub use self::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
+pub(crate) use self::fetch::SessionFetched;
 pub use self::fetch::{
     EpochEnd, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader,
 };
@@ -138,6 +140,7 @@ pub struct Broker {
     agenda: Arc<Agenda>,
     /// Number of the pass over idle producers that is planned.
     last_expiry: AtomicU64,
+    is_evicting_caches: AtomicBool,
     shutdown: Shutdown,
     /// Held while jobs of the agenda run.
     housekeeping: Mutex<()>,

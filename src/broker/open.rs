@@ -1,6 +1,6 @@
 //! Start of the broker's data.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -89,7 +89,7 @@ impl Broker {
             let transaction_settings = Arc::clone(&transactional);
             let ids = Arc::clone(&producer_ids);
             Self {
-                fetch_sessions: FetchSessions::new(sessions),
+                fetch_sessions: FetchSessions::within(sessions, &args.budget),
                 groups: start_groups(parts.clone(), &args.settings),
                 transactions: transactions::start(parts, transactional, ids),
                 transaction_settings,
@@ -114,6 +114,7 @@ impl Broker {
                 partitions,
                 agenda,
                 last_expiry: AtomicU64::new(0),
+                is_evicting_caches: AtomicBool::new(false),
                 changes: Mutex::new(()),
                 admin_turns: Arc::new(Semaphore::new(ADMIN_TURNS)),
                 housekeeping: Mutex::new(()),

@@ -261,7 +261,9 @@ impl Partition {
 
     /// The metadata names another epoch.
     pub fn set_leader_epoch(&self, epoch: LeaderEpoch) {
-        self.leader_epoch.store(epoch.get(), Ordering::Release);
+        if self.leader_epoch.swap(epoch.get(), Ordering::AcqRel) != epoch.get() {
+            self.fetch_interests().wake_all();
+        }
     }
 
     /// True if an append may happen on an async thread: what must be synced before the first one of the epoch has been.

@@ -166,9 +166,12 @@ impl Broker {
         let now = Now { wall: self.env.clock.wall(), monotonic: self.env.clock.monotonic() };
         let watch = self.stalls.begin(now.monotonic, env::voluntary_switches);
         let mut appends = Vec::with_capacity(request.batches.len());
-        for batch in &request.batches {
-            match append_inline(batch, &request, now) {
-                Some(append) => appends.push(append),
+        let mut listed = ListedRecordErrors::default();
+        for (number, batch) in request.batches.iter().enumerate() {
+            let is_long = number % BATCHES_PER_CLOCK_READ == BATCHES_PER_CLOCK_READ - 1
+                && self.env.clock.monotonic().saturating_sub(now.monotonic) > INLINE_TIME_MAX;
+            match if is_long { None } else { append_inline(batch, &request, now) } {
+                Some(append) => appends.push(listed.limit(append)),
                 None => return Arc::clone(self).produce_blocking(request, appends),
             }
         }
@@ -193,7 +196,9 @@ impl Broker {
         let append_rest = move || {
             let now = self.env.clock.wall();
             let rest = &request.batches[appends.len()..];
-            appends.extend(rest.iter().map(|batch| append_blocking(batch, &request, now)));
+            let mut listed = ListedRecordErrors::default();
+            let append = |batch| listed.limit(append_blocking(batch, &request, now));
+            appends.extend(rest.iter().map(append));
             self.reply(&request, appends)
         };
         Step::serial(async move {
@@ -233,6 +238,34 @@ impl Broker {
             let _ = tokio::time::timeout(timeout, wait.settled()).await;
             appends.into_iter().map(|append| settle(append?, acks)).collect()
         })
+    }
+}
+
+/// A request that has been on an async thread for this long goes on on the blocking pool.
+const INLINE_TIME_MAX: Duration = Duration::from_millis(10);
+
+/// The clock is read before every so many batches of a request.
+const BATCHES_PER_CLOCK_READ: usize = 16;
+
+/// Counts the invalid records that a response lists. A compressed batch of a few hundred bytes can
+/// have a thousand, so beyond [`Self::MAX`] each batch lists only its first.
+#[derive(Default)]
+struct ListedRecordErrors(usize);
+
+impl ListedRecordErrors {
+    const MAX: usize = 1_000;
+
+    fn limit(&mut self, mut result: AppendResult) -> AppendResult {
+        if let Err(ProduceError::Rejected(
+            BatchRejection::InvalidRecord { records, .. }
+            | BatchRejection::InvalidTimestamp { records, .. },
+        )) = &mut result
+        {
+            records.truncate(Self::MAX.saturating_sub(self.0).max(1));
+            records.shrink_to_fit();
+            self.0 += records.len();
+        }
+        result
     }
 }
 

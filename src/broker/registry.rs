@@ -154,6 +154,11 @@ impl PartitionRegistry {
         self.tail_pool.held_bytes()
     }
 
+    /// Frees the chunks that no tail uses.
+    pub(super) fn trim_tail_pool(&self) {
+        self.tail_pool.trim();
+    }
+
     /// Finds a partition of a topic that the caller found in an image. One that this node does not
     /// lead is [`Lookup::Closed`] and cannot be opened.
     pub fn find(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {

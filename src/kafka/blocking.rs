@@ -61,7 +61,7 @@ where
     F: FnOnce(&Broker) -> Result<Response, Disconnect> + Send + 'static,
 {
     // Memory first: whoever waits for it holds no turn.
-    let Some(mut memory) = broker.answer_memory.take(bytes).await else {
+    let Some(memory) = broker.answer_memory.take(bytes).await else {
         return Err(Disconnect(format!(
             "no room in the byte budget for an answer of {bytes} bytes (highwater.memory.bytes)"
         )));
@@ -71,11 +71,7 @@ where
     let reply = env::spawn_blocking(move || {
         // Both are held by the work and not by its waiter: a connection that goes away leaves the work running.
         let _turn = turn;
-        work(&broker).map(|mut response| {
-            memory.resize(response.uncovered_len());
-            response.memory = Some(memory);
-            response
-        })
+        work(&broker).map(|response| response.covered_by(memory))
     });
     match reply.await {
         Ok(reply) => reply,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::Encodable;
 
-use super::codec;
 use super::handler::{Disconnect, Outcome, Pending};
+use super::{codec, offload, oversized};
 use crate::broker::{AnswerPermit, BoxFuture, Broker, CoordinatorError};
 use crate::coordinator::runtime::CallError;
 use crate::kafka::ErrorCode;
@@ -42,16 +42,32 @@ where
     A: Future<Output = M> + Send + 'static,
 {
     let bytes = state_bytes.saturating_mul(BYTES_PER_STATE_BYTE);
-    if let Some(memory) = broker.answer_memory.try_take(bytes) {
-        return Outcome::Later(covered(version, memory, ask()));
-    }
-    let broker = Arc::clone(broker);
-    Outcome::Serial(Box::pin(async move {
-        match broker.answer_memory.take(bytes).await {
-            Some(memory) => Outcome::Later(covered(version, memory, ask())),
-            None => Outcome::Close(no_room(bytes)),
-        }
-    }))
+    let answering = Arc::clone(broker);
+    with_memory(broker, bytes, move |memory| {
+        Outcome::Later(covered(answering, version, memory, ask()))
+    })
+}
+
+/// Responses that may take more memory than this are built on the blocking pool.
+const INLINE_BYTES_MAX: usize = 1 << 20;
+
+/// Calls `start` once `bytes` have been taken for its response: at once if they are there, else the
+/// connection starts no other request until they are.
+pub(super) fn with_memory(
+    broker: &Arc<Broker>,
+    bytes: usize,
+    start: impl FnOnce(AnswerPermit) -> Outcome + Send + 'static,
+) -> Outcome {
+    let outcome = if let Some(memory) = broker.answer_memory.try_take(bytes) {
+        start(memory)
+    } else {
+        let broker = Arc::clone(broker);
+        Outcome::Serial(Box::pin(async move {
+            let memory = broker.answer_memory.take(bytes).await;
+            memory.map_or_else(|| Outcome::Close(no_room(bytes)), start)
+        }))
+    };
+    if bytes > INLINE_BYTES_MAX { offload::outcome(outcome) } else { outcome }
 }
 
 /// As [`later`], for an answer whose length only the shard knows: `len` tells it from the message, whose long parts are those of the
@@ -67,20 +83,25 @@ pub fn later_covered<M: Encodable + Send + 'static>(
         let response = response.await;
         let bytes = len(&response);
         let memory = broker.answer_memory.take(bytes).await.ok_or_else(|| no_room(bytes))?;
-        covered(version, memory, std::future::ready(response)).await
+        let reply = covered(broker, version, memory, std::future::ready(response));
+        if bytes > INLINE_BYTES_MAX { offload::drive(reply).await } else { reply.await }
     }))
 }
 
 fn covered<M: Encodable>(
+    broker: Arc<Broker>,
     version: i16,
-    mut memory: AnswerPermit,
+    memory: AnswerPermit,
     response: impl Future<Output = M> + Send + 'static,
 ) -> Pending {
     Box::pin(async move {
-        let mut reply = codec::encode(&response.await, version)?;
-        memory.resize(reply.uncovered_len());
-        reply.memory = Some(memory);
-        Ok(reply)
+        let response = response.await;
+        // The last resort: handlers and coordinators refuse with an error code before this.
+        let bytes = response.compute_size(version).unwrap_or(0);
+        if bytes > broker.answer_memory.response_bytes_max() {
+            return Err(Disconnect(format!("{bytes} bytes: {}", oversized::MESSAGE)));
+        }
+        Ok(codec::encode(&response, version)?.covered_by(memory))
     })
 }
 

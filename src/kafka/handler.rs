@@ -61,6 +61,12 @@ impl Response {
         self.len() == 0
     }
 
+    /// The same response with `permit`, resized to its inline bytes.
+    pub(super) fn covered_by(self, mut permit: AnswerPermit) -> Self {
+        permit.resize(self.uncovered_len());
+        Self { memory: Some(permit), ..self }
+    }
+
     /// Bytes that it holds in memory of its own and no permit covers.
     pub fn uncovered_len(&self) -> usize {
         let inline = |part: &ResponsePart| match part {

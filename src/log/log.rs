@@ -250,6 +250,12 @@ impl Log {
             .collect()
     }
 
+    /// Drops the cached tail; reads go to the files until new batches are cached.
+    pub(crate) fn drop_tail(&mut self) {
+        self.tail.clear();
+        self.publish();
+    }
+
     /// For a log that nobody writes to: gives the memory of the tail back and, once everything is durable, closes its files.
     /// Reads then come from files, which are opened again. True if nothing is held any more. Costs a few system calls.
     pub fn rest(&mut self) -> bool {

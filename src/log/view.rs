@@ -107,6 +107,11 @@ impl LogView {
         self.epochs.at(offset)
     }
 
+    /// True if `offset` lies in an older segment than `end`.
+    pub(crate) fn is_in_older_segment(&self, offset: Offset, end: Offset) -> bool {
+        self.segments.number_of(offset) < self.segments.number_of(end)
+    }
+
     /// Bytes on disk, all segments.
     pub fn size_bytes(&self) -> u64 {
         self.segments.sealed_bytes + self.active_end

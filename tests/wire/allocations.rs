@@ -4,11 +4,49 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting { live: AtomicUsize::new(0), largest: AtomicUsize::new(0) };
+static ALLOCATOR: Counting = Counting {
+    live: AtomicUsize::new(0),
+    largest: AtomicUsize::new(0),
+    peak: AtomicUsize::new(0),
+    total: AtomicUsize::new(0),
+};
 
 struct Counting {
     live: AtomicUsize,
     largest: AtomicUsize,
+    peak: AtomicUsize,
+    total: AtomicUsize,
+}
+
+/// True in a process that runs only the test whose name begins with `test`, so that all memory is
+/// that test's. Elsewhere it runs such a process, and is false once that has passed.
+pub(crate) fn is_isolated(test: &str) -> bool {
+    const ISOLATED: &str = "ISOLATED_WIRE_TEST";
+    if std::env::var_os(ISOLATED).is_some() {
+        return true;
+    }
+    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = command.arg(test).env(ISOLATED, "1").output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
+    false
+}
+
+/// Starts a new measurement of [`peak_bytes`]; returns the bytes allocated now.
+pub(crate) fn reset_peak() -> usize {
+    let live = live_bytes();
+    ALLOCATOR.peak.store(live, Ordering::Relaxed);
+    live
+}
+
+/// The most bytes allocated at a time since [`reset_peak`].
+pub(crate) fn peak_bytes() -> usize {
+    ALLOCATOR.peak.load(Ordering::Relaxed)
+}
+
+/// Bytes of all allocations so far.
+pub(crate) fn allocated_bytes() -> usize {
+    ALLOCATOR.total.load(Ordering::Relaxed)
 }
 
 /// Bytes allocated now.
@@ -24,7 +62,9 @@ pub(crate) fn largest_bytes() -> usize {
 // SAFETY: every call goes to the system's allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        self.live.fetch_add(layout.size(), Ordering::Relaxed);
+        let before = self.live.fetch_add(layout.size(), Ordering::Relaxed);
+        self.peak.fetch_max(before + layout.size(), Ordering::Relaxed);
+        self.total.fetch_add(layout.size(), Ordering::Relaxed);
         self.largest.fetch_max(layout.size(), Ordering::Relaxed);
         // SAFETY: the caller's promises are those that the system asks for.
         unsafe { System.alloc(layout) }

@@ -221,12 +221,15 @@ async fn what_only_a_restart_changes_is_refused_and_not_ignored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_request_cannot_ask_for_an_answer_of_any_length() {
     let mut session = Session::start().await;
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(text("1"))
-        .with_configuration_keys(None);
+    // The same name twice would be answered once; with leading zeros it is still broker 1.
+    let resource = |zeros| {
+        DescribeConfigsResource::default()
+            .with_resource_type(BROKER)
+            .with_resource_name(text(&format!("{}1", "0".repeat(zeros))))
+            .with_configuration_keys(None)
+    };
     let request = DescribeConfigsRequest::default()
-        .with_resources(vec![resource; 1000])
+        .with_resources((0..1000).map(resource).collect())
         .with_include_documentation(true)
         .with_include_synonyms(true);
     let answer: DescribeConfigsResponse = session.call(DESCRIBE_CONFIGS, 4, &request).await;

@@ -180,3 +180,23 @@ async fn a_request_behind_a_waiting_fetch_is_answered_behind_it() {
     assert_eq!(ids, [1, 2]);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_shuts_down_its_sending_side_gets_the_responses_that_it_is_owed() {
+    use tokio::io::AsyncWriteExt;
+
+    use crate::calls::{PRODUCE, produce_request};
+    let broker = TestBroker::start().await;
+    let mut peer = Peer::connect(broker.address).await;
+    create_topic(&mut peer, "t").await;
+    let produce = encoded(&produce_request("t", 0, Some(crate::records::batch(&[b"a"]))), 7);
+    for id in 0..3 {
+        peer.send_frame(&request(api(PRODUCE), 7, id, &produce)).await;
+    }
+    peer.stream.shutdown().await.expect("a socket");
+    for id in 0..3_i32 {
+        assert_eq!(peer.frame().await.expect("a response")[..4], id.to_be_bytes());
+    }
+    peer.closed().await;
+    broker.stop().await;
+}

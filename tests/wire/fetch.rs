@@ -24,7 +24,7 @@ const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
 /// Bytes of a batch that come from the broker: base offset and leader epoch.
 const PATCHED: [std::ops::Range<usize>; 2] = [0..8, 12..16];
 
-fn asked(partition: i32, offset: i64) -> FetchPartition {
+pub(crate) fn asked(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition::default()
         .with_partition(partition)
         .with_fetch_offset(offset)
@@ -32,7 +32,7 @@ fn asked(partition: i32, offset: i64) -> FetchPartition {
 }
 
 /// At once, without a session.
-fn request(topic: &str, partitions: Vec<FetchPartition>) -> FetchRequest {
+pub(crate) fn request(topic: &str, partitions: Vec<FetchPartition>) -> FetchRequest {
     let topic = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions);
     FetchRequest::default()
         .with_max_wait_ms(0)
@@ -280,5 +280,29 @@ async fn wrong_sessions_are_refused_as_a_whole() {
         assert_eq!((answer.error_code, answer.session_id), (error, 0));
         assert!(answer.responses.is_empty());
     }
+    session.broker.stop().await;
+}
+
+/// Kafka's `DelayedFetch`: only a fetch in the last segment waits for `min_bytes`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_in_a_closed_segment_does_not_wait_for_more_than_the_segment_has() {
+    let mut session = Session::start().await;
+    session.create("t", 1, &[("segment.bytes", "1048576")]).await;
+    let value = vec![7; 600_000];
+    for _ in 0..2 {
+        assert_eq!(session.produce("t", 0, batch(&[&value])).await.error_code, NONE);
+    }
+    let patient = request("t", vec![asked(0, 0)]).with_min_bytes(10 << 20);
+    let first = only(session.call(FETCH, 12, &patient.with_max_wait_ms(600_000)).await);
+    assert_eq!(records(&first).len(), batch(&[&value]).len());
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_is_named_twice_is_read_once_from_the_last_position() {
+    let mut session = Session::start().await;
+    session.create("t", 1, &[]).await;
+    let twice = request("t", vec![asked(0, 99), asked(0, 0)]);
+    assert_eq!(only(session.call(FETCH, 12, &twice).await).error_code, NONE);
     session.broker.stop().await;
 }

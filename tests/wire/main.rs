@@ -10,6 +10,7 @@
 
 mod admin;
 mod allocations;
+mod answered_once;
 mod bad_input;
 mod broker;
 mod calls;
@@ -24,6 +25,7 @@ mod consumer_groups;
 #[allow(dead_code, reason = "each test uses a part of it")]
 mod data_directories;
 mod fetch;
+mod fetch_sessions;
 mod group_admin;
 mod group_cli;
 mod group_offsets;
@@ -49,6 +51,7 @@ mod recording;
 mod records;
 mod refusals;
 mod replay;
+mod request_memory;
 #[path = "../support/strict_check.rs"]
 #[allow(dead_code, reason = "each test uses a part of it")]
 mod strict_check;

@@ -126,3 +126,28 @@ async fn others_are_answered(broker: TestBroker, (key, version, body): (i16, i16
     drop(silent);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cached_tails_give_way_to_a_request_that_needs_their_memory() {
+    use kafka_protocol::messages::FetchResponse;
+
+    use crate::calls::{FETCH, Session};
+    use crate::fetch::{asked, request};
+    use crate::records::batch;
+    let mut session = Session::start_with(|settings| settings.memory_bytes = BUDGET_BYTES).await;
+    session.create("t", 8, &[]).await;
+    for partition in 0..8 {
+        session.produce("t", partition, batch(&[&vec![7; 100_000]])).await;
+    }
+    let broker = std::sync::Arc::clone(session.broker.broker());
+    assert!(broker.partitions.tail_bytes() >= 800_000);
+    // The frame takes twice its length while it arrives: all but half a megabyte of the budget.
+    let mut padded = everything();
+    padded.resize((BUDGET_BYTES - 500_000) / 2, 0);
+    let mut peer = Peer::connect(session.broker.address).await;
+    assert!(peer.ask(api(METADATA), METADATA_VERSION, &padded).await.is_some());
+    assert!(broker.partitions.tail_bytes() < 500_000);
+    let read: FetchResponse = session.call(FETCH, 12, &request("t", vec![asked(0, 0)])).await;
+    assert!(read.responses[0].partitions[0].records.as_ref().unwrap().len() > 100_000);
+    session.broker.stop().await;
+}

@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use crate::answered_once::without_repeats;
 use crate::broker::TestBroker;
 use crate::lifted::{API_VERSIONS, DELETE_GROUPS, DESCRIBE_LOG_DIRS, DeletedGroups, LogDirs};
 use crate::messages;
@@ -32,7 +33,8 @@ async fn new_versions_are_answered_as_kafka_answers_them() {
         let answer = peer.ask(api, step.version, &ids.to_ours(&step.request)).await;
         let answer = answer.unwrap_or_else(|| panic!("{}: closed", step.name));
         learn(&mut ids, &step, &answer);
-        let theirs = comparable(&step, ids.to_ours(step.theirs()));
+        let theirs = without_repeats(step.key, step.version, ids.to_ours(step.theirs()));
+        let theirs = comparable(&step, theirs);
         let ours = comparable(&step, answer);
         compared += usize::from(ours.is_some());
         if theirs != ours {

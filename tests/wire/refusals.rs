@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
+use crate::answered_once::without_repeats;
 use crate::broker::TestBroker;
 use crate::peer::{Peer, api, request};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
@@ -94,7 +95,8 @@ async fn requests_of_groups_that_no_client_should_send_are_answered_as_kafka_ans
             assert_eq!(first_error(step, &ours), UNKNOWN_MEMBER_ID, "{}", step.name);
             continue;
         }
-        let theirs = comparable(step.key, step.version, ids.to_ours(theirs));
+        let theirs = without_repeats(step.key, step.version, ids.to_ours(theirs));
+        let theirs = comparable(step.key, step.version, theirs);
         let ours = comparable(step.key, step.version, ours);
         if theirs != ours {
             differences.push(difference(step, &theirs, &ours));

@@ -1,30 +1,38 @@
 //! The fetch use case: a pure plan, a first attempt from memory, files on the blocking pool, and a wait for one wake-up.
 //!
 //! `plan` decides about limits and offsets, `read` turns views into slices, `wait` is the long poll.
+//! `in_session` reads for a fetch session, which `watch` tells of changes.
 
+mod in_session;
 mod plan;
 mod read;
 mod wait;
+mod watch;
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Sleep;
-
+pub(crate) use self::in_session::SessionFetched;
 pub use self::plan::{
     EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_unwritten,
 };
 pub(super) use self::read::read_failed;
 use self::read::{Attempt, Depth};
 pub use self::wait::{FetchInterests, FetchWait, Gain};
+pub(super) use self::watch::{Changes, Watch, Watcher};
 use super::Broker;
+use super::fetch_sessions::SessionFetch;
 use super::registry::{Lookup, Readable};
 use super::step::{Step, off_thread};
 use super::tally::{self, FetchWaiting};
 use crate::log::{AbortedTransaction, Isolation, Slice};
 use crate::observe::ReadFrom;
 use crate::types::{LeaderEpoch, Offset};
+
+/// A fetch that has waited this long ends when others wait for memory: it and the requests behind
+/// it on its connection may be holding some.
+const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
 
 /// A Fetch request whose session is resolved and whose partitions have been looked up.
 #[derive(Debug)]
@@ -81,25 +89,38 @@ pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;
 impl Broker {
     /// Reads; waits for more if there is too little. Dropping the future ends the wait.
     pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
-        self.metrics.reads.of(ReadFrom::Memory).increment();
-        let attempt = read::attempt(&request, Depth::Cached);
-        if attempt.is_whole() && attempt.satisfies(&request) {
-            tally::fetched(&self.metrics, &attempt.answers);
-            return Step::Now(attempt.answers);
+        let attempt = self.first_attempt(&request);
+        if attempt.is_final(&request) || request.partitions.is_empty() {
+            return Step::Now(self.counted(attempt));
         }
         let broker = Arc::clone(self);
-        Step::later(async move {
-            let attempt = broker.fetch_later(request, attempt).await;
-            tally::fetched(&broker.metrics, &attempt.answers);
-            attempt.answers
-        })
+        Step::later(
+            async move { broker.counted(broker.fetch_later(request, attempt, None).await.1) },
+        )
     }
 
-    async fn fetch_later(&self, request: Fetch, first: Attempt) -> Attempt {
+    fn first_attempt(&self, request: &Fetch) -> Attempt {
+        self.metrics.reads.of(ReadFrom::Memory).increment();
+        read::attempt(request, Depth::Cached)
+    }
+
+    fn counted(&self, attempt: Attempt) -> FetchedPartitions {
+        tally::fetched(&self.metrics, &attempt.answers);
+        attempt.answers
+    }
+
+    /// The last attempt and what it read: partitions of `session` that change join the request.
+    async fn fetch_later(
+        &self,
+        request: Fetch,
+        first: Attempt,
+        mut session: Option<&mut SessionFetch>,
+    ) -> (Arc<Fetch>, Attempt) {
         let mut request = Arc::new(request);
         let mut attempt = first;
-        let deadline = tokio::time::sleep(request.wait);
+        let deadline = self.wait_ends(request.wait);
         tokio::pin!(deadline);
+        let mut has_ended = false;
         loop {
             if !attempt.is_whole() {
                 self.metrics.reads.of(ReadFrom::Files).increment();
@@ -107,25 +128,55 @@ impl Broker {
                 self.partitions.open_together(lookups).await;
                 (request, attempt) = read_on_blocking_pool(request).await;
             }
-            if attempt.satisfies(&request) || deadline.is_elapsed() {
-                return attempt;
+            if attempt.satisfies(&request) || has_ended {
+                return (request, attempt);
             }
             let parked = Parked::register(&request, &attempt);
-            // Looked again after the registration: what came in between has woken nobody.
-            if !attempt.is_outdated(&request) {
-                self.wait(&parked, deadline.as_mut()).await;
+            if let Some(changes) = session.as_deref().and_then(SessionFetch::changes) {
+                changes.wake_on_change(&parked.wait);
             }
+            // Checked again after the registration: what came in between has woken nobody.
+            if attempt.is_outdated(&request) {
+                parked.wait.add(usize::MAX);
+            }
+            has_ended = self.wait(&parked, deadline.as_mut()).await;
             drop(parked);
+            if let Some(session) = session.as_deref_mut()
+                && session.refresh()
+            {
+                request = Arc::new(self.request_of(session, &request));
+            }
             attempt = read::attempt(&request, Depth::Cached);
         }
     }
 
-    /// Waits for the one wake-up or the deadline.
-    async fn wait(&self, parked: &Parked<'_>, deadline: Pin<&mut Sleep>) {
+    /// Completes `wait` from now, or earlier under memory pressure.
+    fn wait_ends(&self, wait: Duration) -> impl Future<Output = ()> + Send {
+        let deadline = tokio::time::sleep(wait);
+        async move {
+            let pressure = async {
+                tokio::time::sleep(WAIT_UNDER_PRESSURE).await;
+                self.budget.wanted().await;
+            };
+            tokio::select! {
+                biased;
+                () = deadline => {}
+                () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
+            }
+        }
+    }
+
+    /// Waits for the one wake-up or the deadline; true for the deadline.
+    async fn wait(
+        &self,
+        parked: &Parked<'_>,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+    ) -> bool {
         let _waiting = FetchWaiting::begin(self);
         tokio::select! {
-            () = parked.wait.satisfied() => {}
-            () = deadline => {}
+            biased;
+            () = deadline => true,
+            () = parked.wait.satisfied() => false,
         }
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Attempt {
     pub(super) answers: FetchedPartitions,
     /// Bytes of all records.
     pub(super) bytes: usize,
-    /// An error, a diverging epoch: nothing to wait for.
+    /// An error, a diverging epoch, records of a closed segment: nothing to wait for.
     immediate: bool,
     whole: bool,
 }
@@ -58,6 +58,9 @@ pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
         if let Ok(fetched) = &answer {
             allowance.took(fetched.records.len);
             attempt.bytes += fetched.records.len;
+            attempt.immediate |= request.bytes_min > attempt.bytes
+                && fetched.records.len > 0
+                && is_behind(asked, request.isolation);
             from_files += usize::from(fetched.records.is_in_file());
             if from_files == *FILES_PER_RESPONSE_MAX {
                 allowance.took(usize::MAX);
@@ -70,7 +73,26 @@ pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
     attempt
 }
 
+/// True if the fetch begins before the segment that its partition's readable end is in. A read
+/// stops at the end of a segment, so waiting would add nothing (Kafka's `DelayedFetch`).
+fn is_behind(asked: &FetchPartition, isolation: Isolation) -> bool {
+    let ends = match &asked.partition {
+        Lookup::Open(partition) => partition.ends(),
+        Lookup::Closed(closed) => match closed.readable() {
+            Readable::Open(partition) => partition.ends(),
+            _ => return false,
+        },
+        Lookup::Unknown => return false,
+    };
+    ends.view.is_in_older_segment(asked.offset, ends.visible(isolation))
+}
+
 impl Attempt {
+    /// True if this is the result of the fetch.
+    pub(super) fn is_final(&self, request: &Fetch) -> bool {
+        self.whole && self.satisfies(request)
+    }
+
     /// False if files must be asked first.
     pub(super) fn is_whole(&self) -> bool {
         self.whole
@@ -79,7 +101,6 @@ impl Attempt {
     /// True if there is nothing to wait for.
     pub(super) fn satisfies(&self, request: &Fetch) -> bool {
         self.immediate
-            || request.partitions.is_empty()
             || request.wait.is_zero()
             || self.bytes >= request.bytes_min.min(request.bytes_max)
     }
@@ -89,19 +110,23 @@ impl Attempt {
     /// True if a partition shows more by now, or is gone: another pass will find something else.
     pub(super) fn is_outdated(&self, request: &Fetch) -> bool {
         let changed = |(asked, answer): (&FetchPartition, &Result<Fetched, FetchError>)| {
-            let Ok(fetched) = answer else { return true };
-            match &asked.partition {
-                Lookup::Open(partition) => has_moved(partition, fetched),
-                // The request goes on calling it closed when somebody else has opened it.
-                Lookup::Closed(closed) => match closed.readable() {
-                    Readable::Open(partition) => has_moved(&partition, fetched),
-                    Readable::Unwritten(_) => false,
-                    Readable::OnDisk | Readable::Removed => true,
-                },
-                Lookup::Unknown => true,
-            }
+            answer.as_ref().map_or(true, |fetched| has_changed(asked, fetched))
         };
         request.partitions.iter().zip(&self.answers).any(changed)
+    }
+}
+
+/// True if reading the partition again would not give `since`.
+pub(super) fn has_changed(asked: &FetchPartition, since: &Fetched) -> bool {
+    match &asked.partition {
+        Lookup::Open(partition) => has_moved(partition, since),
+        // The request goes on calling it closed when somebody else has opened it.
+        Lookup::Closed(closed) => match closed.readable() {
+            Readable::Open(partition) => has_moved(&partition, since),
+            Readable::Unwritten(_) => false,
+            Readable::OnDisk | Readable::Removed => true,
+        },
+        Lookup::Unknown => true,
     }
 }
 

@@ -11,6 +11,7 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
+use super::watch::{Watch, Watcher, Watchers};
 use crate::log::Isolation;
 
 /// A parked fetch.
@@ -58,7 +59,14 @@ impl FetchWait {
 
 /// The waits of one partition.
 #[derive(Debug, Default)]
-pub struct FetchInterests(Mutex<Vec<Interest>>);
+pub struct FetchInterests(Mutex<Interests>);
+
+#[derive(Debug, Default)]
+struct Interests {
+    waits: Vec<Interest>,
+    /// Sessions in which the partition is idle; allocated for the first.
+    watchers: Option<Arc<Watchers>>,
+}
 
 #[derive(Debug)]
 struct Interest {
@@ -82,18 +90,26 @@ pub enum Gain {
 impl FetchInterests {
     /// Lists a wait that may take `room` bytes of this partition.
     pub fn register(&self, wait: &Arc<FetchWait>, isolation: Isolation, room: usize) {
-        self.0.lock().push(Interest { wait: Arc::clone(wait), isolation, room });
+        self.0.lock().waits.push(Interest { wait: Arc::clone(wait), isolation, room });
+    }
+
+    /// Reports the partition's changes to a session until the result is dropped.
+    pub(super) fn watch(&self, watcher: Watcher) -> Watch {
+        self.0.lock().watchers.get_or_insert_default().add(watcher)
     }
 
     /// Takes a wait off the list.
     pub fn deregister(&self, wait: &Arc<FetchWait>) {
-        self.0.lock().retain(|interest| !Arc::ptr_eq(&interest.wait, wait));
+        self.0.lock().waits.retain(|interest| !Arc::ptr_eq(&interest.wait, wait));
     }
 
     /// `bytes` more are visible.
     pub fn gained(&self, bytes: usize, gain: Gain) {
         let mut interests = self.0.lock();
-        interests.retain_mut(|interest| {
+        if let Some(watchers) = &interests.watchers {
+            watchers.report(if gain == Gain::Released { usize::MAX } else { bytes });
+        }
+        interests.waits.retain_mut(|interest| {
             let gained = match (gain, interest.isolation) {
                 (Gain::Uncommitted, Isolation::ReadCommitted) => return true,
                 // It looks again, and waits again if that is not enough.
@@ -112,14 +128,18 @@ impl FetchInterests {
 
     /// Wakes everyone: the partition failed, was deleted or changed its epoch.
     pub fn wake_all(&self) {
-        for interest in self.0.lock().drain(..) {
+        let mut interests = self.0.lock();
+        if let Some(watchers) = &interests.watchers {
+            watchers.report(usize::MAX);
+        }
+        for interest in interests.waits.drain(..) {
             interest.wait.add(usize::MAX);
         }
     }
 
     /// Number of waits listed.
     pub fn len(&self) -> usize {
-        self.0.lock().len()
+        self.0.lock().waits.len()
     }
 
     /// True if nobody waits.

@@ -8,11 +8,14 @@ use parking_lot::Mutex;
 
 use super::NO_SESSION;
 use super::session::Session;
-use crate::env::Random;
+use crate::env::{BytePermit, Random};
 
 /// A session that was not used for this long gives its place to any other, and one that is older than this to a larger one
 /// (Kafka's `min.incremental.fetch.session.eviction.ms`).
 const EVICTION_AGE: Duration = Duration::from_secs(120);
+
+/// A session that was not used for this long gives its memory to whoever needs it.
+const IDLE_AGE: Duration = Duration::from_secs(10);
 
 /// Sessions by id, at most `slots`.
 #[derive(Debug)]
@@ -38,23 +41,46 @@ impl SessionCache {
         self.sessions.remove(&id);
     }
 
-    /// Gives the session a place and an id; 0 if there is no place.
-    pub(super) fn insert(
-        &mut self,
-        mut session: Session,
-        now: Duration,
-        random: &dyn Random,
-    ) -> i32 {
-        if self.slots == 0 {
-            return NO_SESSION;
-        }
-        if self.sessions.len() >= self.slots && !self.evict_for(session.len(), now) {
+    /// True if a session of `partitions` can have a slot; another one may be evicted for it.
+    pub(super) fn has_slot_for(&mut self, partitions: usize, now: Duration) -> bool {
+        self.sessions.len() < self.slots || self.evict_for(partitions, now)
+    }
+
+    /// Gives the session an id; 0 if its slot has been taken meanwhile.
+    pub(super) fn insert(&mut self, mut session: Session, random: &dyn Random) -> i32 {
+        if self.sessions.len() >= self.slots {
             return NO_SESSION;
         }
         session.id = self.new_id(random);
         let id = session.id;
         self.sessions.insert(id, Arc::new(Mutex::new(session)));
         id
+    }
+
+    /// Grows `memory` to `bytes`, evicting idle sessions as needed, the least recently used first.
+    pub(super) fn grow(&mut self, memory: &mut BytePermit, bytes: usize, now: Duration) -> bool {
+        if memory.try_grow(bytes) {
+            return true;
+        }
+        self.idle(now).into_iter().any(|(_, id)| {
+            self.remove(id);
+            memory.try_grow(bytes)
+        })
+    }
+
+    pub(super) fn evict_idle(&mut self, now: Duration) {
+        self.idle(now).into_iter().for_each(|(_, id)| self.remove(id));
+    }
+
+    /// Idle sessions in the order of their last use. One that is locked is in use.
+    fn idle(&self, now: Duration) -> Vec<(Duration, i32)> {
+        let last_used = |(&id, session): (_, &Arc<Mutex<Session>>)| {
+            session.try_lock().map(|session| (session.last_used, id))
+        };
+        let mut idle: Vec<_> = self.sessions.iter().filter_map(last_used).collect();
+        idle.retain(|(last_used, _)| now.saturating_sub(*last_used) > IDLE_AGE);
+        idle.sort_unstable();
+        idle
     }
 
     /// Random, so that a client cannot hit the session of another by counting.

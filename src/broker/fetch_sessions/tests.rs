@@ -213,3 +213,38 @@ fn epochs_start_again_at_one() {
 fn without_slots_there_are_no_sessions() {
     assert_eq!(Client::new(0).open(&[0]), NO_SESSION);
 }
+
+#[test]
+fn a_full_pool_evicts_idle_sessions_and_closes_one_that_outgrows_it() {
+    // A pool of 64 KiB holds one session of 100 partitions.
+    let budget = ByteBudget::new(512 << 10);
+    let mut client = Client { sessions: FetchSessions::within(10, &budget), ..Client::new(0) };
+    let hundred: Vec<i32> = (0..100).collect();
+    let first = client.open(&hundred);
+    assert_ne!(first, NO_SESSION);
+    assert_eq!(client.open(&hundred), NO_SESSION, "the first is in use");
+    client.now += Duration::from_secs(11);
+    let second = client.open(&hundred);
+    assert_ne!(second, NO_SESSION);
+    assert_eq!(client.fetch(request(first, 1, &[]), &[]), Err(SessionError::NotFound));
+    let more: Vec<i32> = (100..200).collect();
+    assert_eq!(client.fetch(request(second, 1, &more), &[]), Err(SessionError::NotFound));
+    assert_eq!(budget.used_bytes(), 0);
+}
+
+#[test]
+fn without_memory_to_read_all_partitions_they_take_turns() {
+    let budget = ByteBudget::new(512 << 10);
+    let client = Client { sessions: FetchSessions::within(10, &budget), ..Client::new(0) };
+    let id = client.open(&(0..60).collect::<Vec<_>>());
+    let _others = budget.try_take(budget.limit_bytes() - budget.used_bytes()).unwrap();
+    let mut read = Vec::new();
+    for epoch in 1..=2 {
+        let fetch = client.sessions.begin(request(id, epoch, &[]), client.now).unwrap();
+        assert!(!fetch.may_wait());
+        read.extend(numbers(&fetch));
+        let answers = vec![answer(0, 0); fetch.partitions.len()];
+        fetch.finish(&client.sessions, &answers, client.now, &client.random).unwrap();
+    }
+    assert_eq!(read, (0..60).collect::<Vec<_>>());
+}

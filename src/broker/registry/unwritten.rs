@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::ClosedPartition;
 use crate::broker::fetch::FetchInterests;
 use crate::broker::partition::Partition;
-use crate::types::LeaderEpoch;
+use crate::types::{LeaderEpoch, TopicId};
 
 /// What there is to read of a partition that was not open when it was looked up.
 #[derive(Debug)]
@@ -46,6 +46,11 @@ impl ClosedPartition {
         let state = topic.and_then(|topic| topic.partition(self.slot.index));
         let node = self.registry.settings.node_id;
         state.is_none_or(|state| self.registry.placement.serves(state.directory_of(node)))
+    }
+
+    /// The id of its topic.
+    pub(crate) fn topic_id(&self) -> TopicId {
+        self.topic.id
     }
 
     /// Fetches that wait for its data; the first write wakes them.

@@ -11,6 +11,12 @@ pub fn optional_text(value: Option<&str>) -> Option<StrBytes> {
     value.map(text)
 }
 
+/// A name as a message for each of its partitions quotes it: no longer than a legal one.
+pub(in crate::kafka) fn quoted(name: &str) -> &str {
+    const TOPIC_NAME_BYTES_MAX: usize = 249;
+    &name[..name.floor_char_boundary(TOPIC_NAME_BYTES_MAX)]
+}
+
 /// A topic name with a copy of `name`.
 pub fn topic_name(name: &str) -> messages::TopicName {
     messages::TopicName(text(name))

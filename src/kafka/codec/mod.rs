@@ -9,6 +9,7 @@ pub mod produce;
 pub mod txn_markers;
 pub mod txn_offsets;
 
+pub(super) use convert::quoted;
 pub use convert::{broker, brokers, names, optional_text, topic_name};
 
 use bytes::{BufMut, Bytes, BytesMut};

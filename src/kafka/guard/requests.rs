@@ -9,7 +9,7 @@ const INT32: Kind = Fixed(4);
 const INT64: Kind = Fixed(8);
 const UUID: Kind = Fixed(16);
 
-/// Produce (0). The product reads it with `codec::produce`, which checks for itself; this is the same layout for tests.
+/// Produce (0). It is read by `codec::produce`; this layout is for measuring it.
 pub static PRODUCE: &[Field] = &[
     always(Text),
     always(INT16),

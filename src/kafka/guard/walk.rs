@@ -4,11 +4,12 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
+use super::footprint::{Footprint, Weights};
 use super::schema::{Field, Kind};
-use crate::kafka::wire::{Malformed, Reader};
+use crate::kafka::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
 
-/// Most array elements and tags in one request. A decoded element takes up to a few hundred bytes, so this also bounds what
-/// decoding one request may take. A request over 100,000 partitions stays below it.
+/// Most array elements and tags that [`check`] lets through. The broker itself limits a request by
+/// the memory that it takes, which comes to about as many elements at the default budget.
 pub const ELEMENTS_MAX: usize = 262_144;
 
 /// Checks the lengths and counts of `body`, a request of `version` with the layout `fields`; `flexible` versions have compact
@@ -19,9 +20,38 @@ pub fn check(
     flexible: bool,
     body: &[u8],
 ) -> Result<usize, Malformed> {
-    let mut walk = Walk::new(body, version, flexible, None);
+    let footprint = measure(fields, version, flexible, body, Weights::COUNT, ELEMENTS_MAX)?;
+    Ok(footprint.elements)
+}
+
+/// As [`check`], and weighs the body. Ends with [`Malformed::TooManyElements`] as soon as it weighs
+/// more than `bytes_max`.
+pub(in crate::kafka) fn measure(
+    fields: &[Field],
+    version: i16,
+    flexible: bool,
+    body: &[u8],
+    weights: Weights,
+    bytes_max: usize,
+) -> Result<Footprint, Malformed> {
+    let mut walk = Walk { weights, bytes_max, ..Walk::new(body, version, flexible) };
     walk.fields(fields)?;
-    Ok(walk.elements)
+    Ok(walk.footprint)
+}
+
+/// A copy of `body` in which what is not UTF-8 in a string is replaced by U+FFFD.
+pub(in crate::kafka) fn with_valid_text(
+    fields: &[Field],
+    version: i16,
+    flexible: bool,
+    body: &[u8],
+) -> Result<Bytes, Malformed> {
+    let mut walk = Walk::new(body, version, flexible);
+    walk.repair = Some(Repair { copy: Writer::new(body.len(), flexible), copied_to: 0 });
+    walk.fields(fields)?;
+    let Repair { mut copy, copied_to } = walk.repair.expect("set above");
+    copy.raw(&body[copied_to..]);
+    Ok(copy.into_inner().freeze())
 }
 
 /// A request body as an older version has it, and what that version lacks.
@@ -37,7 +67,7 @@ pub struct Lowered {
 /// since. A field that `to` has and `version` has no more cannot be made up.
 pub fn lower(fields: &[Field], version: i16, to: i16, body: &Bytes) -> Result<Lowered, Malformed> {
     let lowering = Lowering { to, whole: body, kept_from: 0, lowered: Lowered::default() };
-    let mut walk = Walk::new(body, version, true, Some(lowering));
+    let mut walk = Walk { lowering: Some(lowering), ..Walk::new(body, version, true) };
     walk.fields(fields)?;
     let end = walk.reader.position();
     Ok(walk.lowering.map(|lowering| lowering.finish(end)).unwrap_or_default())
@@ -45,9 +75,20 @@ pub fn lower(fields: &[Field], version: i16, to: i16, body: &Bytes) -> Result<Lo
 
 struct Walk<'a> {
     reader: Reader<'a>,
+    body: &'a [u8],
     version: i16,
-    elements: usize,
+    weights: Weights,
+    bytes_max: usize,
+    footprint: Footprint,
     lowering: Option<Lowering<'a>>,
+    repair: Option<Repair>,
+}
+
+/// A copy of a body with valid strings, in the making.
+struct Repair {
+    copy: Writer,
+    /// The body is in `copy` up to here.
+    copied_to: usize,
 }
 
 /// A lowered body in the making.
@@ -76,8 +117,17 @@ impl Lowering<'_> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(body: &'a [u8], version: i16, flexible: bool, lowering: Option<Lowering<'a>>) -> Self {
-        Self { reader: Reader::new(body, flexible), version, elements: 0, lowering }
+    fn new(body: &'a [u8], version: i16, flexible: bool) -> Self {
+        Self {
+            reader: Reader::new(body, flexible),
+            body,
+            version,
+            weights: Weights::COUNT,
+            bytes_max: usize::MAX,
+            footprint: Footprint::EMPTY,
+            lowering: None,
+            repair: None,
+        }
     }
 
     fn fields(&mut self, fields: &[Field]) -> Result<(), Malformed> {
@@ -96,17 +146,16 @@ impl<'a> Walk<'a> {
     fn value(&mut self, kind: &Kind) -> Result<(), Malformed> {
         match kind {
             Kind::Fixed(len) => self.skip(*len),
-            Kind::Text => {
-                let len = self.reader.text_len()?;
-                self.skip(len.unwrap_or(0))
-            }
+            Kind::Text => self.text(),
             Kind::Blob => self.reader.nullable_bytes().map(|_| ()),
             Kind::Structs(fields) => {
-                let count = self.elements(self.least_of_fields(fields))?;
+                let count = self.elements(self.least_of_fields(fields), self.weights.element)?;
                 (0..count).try_for_each(|_| self.fields(fields))
             }
             Kind::List(element) => {
-                let count = self.elements(self.least(element))?;
+                let is_number = matches!(element, Kind::Fixed(_));
+                let weight = if is_number { self.weights.number } else { self.weights.element };
+                let count = self.elements(self.least(element), weight)?;
                 match element {
                     // Cannot overflow: `elements` compared the product with the remaining bytes.
                     Kind::Fixed(len) => self.skip(count * len),
@@ -120,23 +169,53 @@ impl<'a> Walk<'a> {
         }
     }
 
+    fn text(&mut self) -> Result<(), Malformed> {
+        /// A replacement character takes three bytes.
+        const REPLACEMENT_GROWTH: usize = 3;
+        let at = self.reader.position();
+        let len = self.reader.text_len()?.unwrap_or(0);
+        let text = self.reader.take(len)?;
+        self.footprint.longest_text = self.footprint.longest_text.max(len);
+        if str::from_utf8(text).is_ok() {
+            return self.weigh(len, self.weights.text_byte);
+        }
+        if let Some(repair) = &mut self.repair {
+            let text = String::from_utf8_lossy(text);
+            if text.len() > TEXT_BYTES_MAX {
+                return Err(Malformed::TextTooLong { len: text.len(), at });
+            }
+            repair.copy.raw(&self.body[repair.copied_to..at]);
+            repair.copy.text(Some(&text));
+            repair.copied_to = self.reader.position();
+        }
+        if std::mem::take(&mut self.footprint.is_utf8) && self.weights.text_byte > 0 {
+            // The copy of the body, whose buffer may have to grow once.
+            self.weigh(self.body.len(), 2)?;
+        }
+        self.weigh(len * REPLACEMENT_GROWTH, self.weights.text_byte)
+    }
+
     /// The count of an array with elements of at least `least` bytes.
-    fn elements(&mut self, least: usize) -> Result<usize, Malformed> {
+    fn elements(&mut self, least: usize, weight: usize) -> Result<usize, Malformed> {
         let count = self.reader.elements(least)?;
-        self.admit(count)?;
+        self.footprint.elements += count;
+        self.weigh(count, weight)?;
         Ok(count)
     }
 
     fn tags(&mut self) -> Result<(), Malformed> {
         let count = self.reader.tag_count()?;
-        self.admit(count)?;
+        self.footprint.elements += count;
+        self.weigh(count, self.weights.element)?;
         (0..count).try_for_each(|_| self.reader.skip_tag())
     }
 
-    fn admit(&mut self, elements: usize) -> Result<(), Malformed> {
-        self.elements = self.elements.saturating_add(elements);
-        if self.elements > ELEMENTS_MAX {
-            return Err(Malformed::TooManyElements { limit: ELEMENTS_MAX });
+    fn weigh(&mut self, count: usize, weight: usize) -> Result<(), Malformed> {
+        self.footprint.bytes = self.footprint.bytes.saturating_add(count.saturating_mul(weight));
+        if self.footprint.bytes > self.bytes_max {
+            return Err(Malformed::TooManyElements {
+                limit: self.bytes_max / self.weights.element,
+            });
         }
         Ok(())
     }

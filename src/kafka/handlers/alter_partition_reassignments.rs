@@ -81,6 +81,7 @@ fn verdict(
     let index = asked.partition_index;
     let state = image.topic(topic).and_then(|topic| topic.partition(PartitionIndex::new(index)));
     let Some(state) = state else {
+        let topic = codec::quoted(topic);
         let message =
             format!("Unable to find a topic named {topic}, or a partition {index} of it.");
         return Err((ErrorCode::UnknownTopicOrPartition, Some(message)));

@@ -62,7 +62,7 @@ fn move_one(broker: &Broker, topic: &str, index: i32, path: &str) -> ErrorCode {
     match broker.move_partition(&name, path) {
         Ok(()) => ErrorCode::None,
         Err(error) => {
-            tracing::warn!(partition = %name, to = path, %error, "the partition is not moved");
+            tracing::warn!(partition = %name, to = codec::quoted(path), %error, "the partition is not moved");
             code(&error)
         }
     }

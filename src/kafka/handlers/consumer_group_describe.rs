@@ -1,39 +1,58 @@
 //! ConsumerGroupDescribe (69), versions 0-1. KIP-848, KIP-1099.
 //!
 //! Answers stand in the order of the request; Kafka sorts them by the partitions that keep them.
+//! A group that is named twice is answered once.
 
 use std::sync::Arc;
 
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
-use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, GroupId};
 
-use crate::broker::Broker;
 use crate::broker::cluster::GROUP_OPERATIONS;
+use crate::broker::{BoxFuture, Broker};
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::coordinators::Asked;
-use crate::kafka::groups::{self};
-use crate::kafka::{ErrorCode, Outcome, Request, codec, coordinators};
+use crate::kafka::long_list::{self, Entries, EntrySize};
+use crate::kafka::{ErrorCode, Outcome, Request, codec, groups, oversized, repeats};
 
 /// Answers a ConsumerGroupDescribe request.
 pub fn handle(request: Request) -> Outcome {
-    let body: ConsumerGroupDescribeRequest = match codec::decode(&request) {
+    let mut body: ConsumerGroupDescribeRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
     let Request { version, broker, .. } = request;
-    let bytes = groups::state_bytes(&broker, &body.group_ids);
-    let answering = Arc::clone(&broker);
-    coordinators::later_long(&broker, version, bytes, move || {
-        let asked: Vec<_> = body.group_ids.iter().map(|group| ask(&answering, group)).collect();
-        async move {
-            let mut described = Vec::with_capacity(asked.len());
-            for (group, asked) in body.group_ids.into_iter().zip(asked) {
-                let answer = asked.await.unwrap_or_else(failed).with_group_id(group);
-                described.push(shaped(answer, body.include_authorized_operations));
-            }
-            ConsumerGroupDescribeResponse::default().with_groups(described)
-        }
-    })
+    repeats::remove(&mut body.group_ids, GroupId::clone);
+    let entries = Groups { with_operations: body.include_authorized_operations };
+    long_list::respond(&broker, version, entries, body.group_ids)
+}
+
+struct Groups {
+    with_operations: bool,
+}
+
+impl Entries for Groups {
+    const API: &'static str = "ConsumerGroupDescribe";
+    const FLEXIBLE_FROM: i16 = 0;
+    type Asked = GroupId;
+    type Entry = DescribedGroup;
+
+    fn size(&self, broker: &Broker, group: &GroupId) -> EntrySize {
+        EntrySize { state_bytes: broker.group_state_bytes(group), rows: 0 }
+    }
+
+    fn ask(&self, broker: &Arc<Broker>, group: &GroupId) -> BoxFuture<DescribedGroup> {
+        let (described, group) = (ask(broker, group), group.clone());
+        let with_operations = self.with_operations;
+        Box::pin(async move {
+            shaped(described.await.unwrap_or_else(failed).with_group_id(group), with_operations)
+        })
+    }
+
+    fn refuse(&self, group: GroupId) -> DescribedGroup {
+        let refused = failed(oversized::CODE).with_group_id(group);
+        refused.with_error_message(Some(oversized::MESSAGE.into()))
+    }
 }
 
 fn ask(broker: &Arc<Broker>, group: &str) -> Asked<DescribedGroup> {

@@ -14,11 +14,11 @@ use crate::broker::topics::{
     Assignment, CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, Mode, TopicSpec,
 };
 use crate::config::DescribedConfig;
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec, oversized};
 use crate::types::{BrokerId, PartitionIndex};
 
 /// What a topic takes in the answer, with its configs.
-const TOPIC_BYTES: usize = 4 * 1024;
+const TOPIC_BYTES: usize = 2 * 1024;
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 5;
@@ -30,12 +30,25 @@ pub fn handle(request: Request) -> Outcome {
         Err(disconnect) => return Outcome::Close(disconnect),
     };
     let Request { version, broker, .. } = request;
+    // Older versions show no configs, so their response is no larger than the request.
+    let bytes = if version >= FLEXIBLE_FROM { body.topics.len() * TOPIC_BYTES } else { 0 };
+    if oversized::refuses(&broker, "CreateTopics", bytes) {
+        let refused = |number: usize, _| too_many(&body.topics[number]);
+        return codec::encode_list(version, FLEXIBLE_FROM, body.topics.len(), refused).into();
+    }
     let wanted = CreateTopics {
         mode: if body.validate_only { Mode::ValidateOnly } else { Mode::Apply },
         topics: body.topics.iter().map(spec).collect(),
     };
-    let bytes = wanted.topics.len() * TOPIC_BYTES;
     blocking::serial(broker, bytes, move |broker| respond(broker, wanted, version))
+}
+
+fn too_many(topic: &CreatableTopic) -> CreatableTopicResult {
+    CreatableTopicResult::default()
+        .with_name(topic.name.clone())
+        .with_error_code(oversized::CODE.number())
+        .with_error_message(Some(oversized::MESSAGE.into()))
+        .with_configs(Some(Vec::new()))
 }
 
 fn spec(topic: &CreatableTopic) -> TopicSpec {

@@ -1,4 +1,6 @@
 //! DescribeConfigs (32), versions 1-4. KIP-133, KIP-226, KIP-482, KIP-569.
+//!
+//! The same keys of the same resource, named twice, are answered once.
 
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -10,12 +12,14 @@ use kafka_protocol::protocol::StrBytes;
 use crate::broker::Broker;
 use crate::broker::configs::{DescribeConfigError, ResourceName, ResourceToDescribe, ResourceType};
 use crate::config::{DescribedConfig, Kind, Synonym};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec};
+use crate::kafka::{
+    Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec, oversized, repeats,
+};
 
 /// Topics that are described on the async thread, at about 50 microseconds each.
 const TOPICS_INLINE_MAX: usize = 2;
 
-/// Longest answer, in bytes, but for one more resource; the resources behind it get POLICY_VIOLATION. A request of eight bytes a
+/// Longest answer, in bytes, but for one more resource; less in a small budget. The resources behind it get POLICY_VIOLATION. A request of eight bytes a
 /// resource could otherwise ask for any amount of memory. Ten thousand topics without documentation fit.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
@@ -34,17 +38,24 @@ const FLEXIBLE_FROM: i16 = 4;
 
 /// Answers a DescribeConfigs request.
 pub fn handle(request: Request) -> Outcome {
-    let body: DescribeConfigsRequest = match codec::decode(&request) {
+    let mut body: DescribeConfigsRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
+    repeats::remove(&mut body.resources, |asked| {
+        (asked.resource_type, asked.resource_name.clone(), asked.configuration_keys.clone())
+    });
     if is_short(&body) {
         return respond(&request.broker, &body, request.version).into();
     }
     let version = request.version;
     let bytes: usize = body.resources.iter().map(bytes_of).sum();
-    let bytes = bytes.min(RESPONSE_BYTES_MAX + BROKER_BYTES);
+    let bytes = bytes.min(response_bytes_max(&request.broker) + BROKER_BYTES);
     blocking::later(request.broker, bytes, move |broker| respond(broker, &body, version))
+}
+
+fn response_bytes_max(broker: &Broker) -> usize {
+    RESPONSE_BYTES_MAX.min(broker.answer_memory.limit_bytes())
 }
 
 fn is_short(body: &DescribeConfigsRequest) -> bool {
@@ -66,11 +77,13 @@ fn respond(
 ) -> Result<Response, Disconnect> {
     let asked: Option<Vec<ResourceToDescribe>> = body.resources.iter().map(asked).collect();
     let image = broker.metadata.image();
-    let show = Show::of(body, version);
+    let (show, limit) = (Show::of(body, version), response_bytes_max(broker));
     codec::encode_list(version, FLEXIBLE_FROM, body.resources.len(), |number, bytes_so_far| {
         let resource = &body.resources[number];
         match &asked {
-            Some(_) if bytes_so_far > RESPONSE_BYTES_MAX => too_long(resource),
+            Some(_) if oversized::exceeds(broker, "DescribeConfigs", bytes_so_far, limit) => {
+                too_long(resource)
+            }
             Some(asked) => match broker.describe_configs(&image, &asked[number]) {
                 Ok(configs) => show.resource(resource, &configs),
                 Err(error) => failed(resource, &error),
@@ -100,7 +113,7 @@ fn refused(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
 fn too_long(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
     let message = "The answer would be too long; ask for fewer resources in one request.";
     result(resource)
-        .with_error_code(ErrorCode::PolicyViolation.number())
+        .with_error_code(oversized::CODE.number())
         .with_error_message(Some(codec::text(message)))
 }
 

@@ -17,7 +17,7 @@ use crate::broker::{Broker, DirectoryUsage, PartitionUsage};
 use crate::kafka::codec::lift::{self, Raised};
 use crate::kafka::codec::{self, LongList};
 use crate::kafka::wire::Writer;
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, guard};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, guard, oversized};
 use crate::metadata::{Image, PartitionState};
 use crate::types::{BrokerId, TopicPartition};
 
@@ -26,6 +26,9 @@ const PARTITION_BYTES: usize = 320;
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 2;
+
+/// First version with an error code for the whole request.
+const ERROR_OF_ALL_FROM: i16 = 3;
 
 /// `IsCordoned`.
 const NOT_CORDONED: u8 = 0;
@@ -41,6 +44,11 @@ pub fn handle(request: Request) -> Outcome {
     };
     let (version, broker) = (request.version, Arc::clone(&request.broker));
     let bytes = broker.metadata.image().partition_count * PARTITION_BYTES;
+    if body.topics.is_none() && oversized::refuses(&broker, "DescribeLogDirs", bytes) {
+        let refused = |code| DescribeLogDirsResponse::default().with_error_code(code);
+        let known = lift::generated::<DescribeLogDirsResponse>(version);
+        return oversized::reply(version >= ERROR_OF_ALL_FROM, known, refused);
+    }
     blocking::later(broker, bytes, move |broker| respond(broker, &body, version))
 }
 

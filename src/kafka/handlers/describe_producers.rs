@@ -3,8 +3,6 @@
 //! Deviation: what is named twice is answered once. A partition may know very many producers, so a short request for the same one
 //! again and again would call for an answer without bounds.
 
-use std::collections::HashSet;
-
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
@@ -14,34 +12,45 @@ use kafka_protocol::messages::{
 };
 
 use crate::broker::{Broker, DescribeProducersError};
-use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec};
+use crate::env::Pool;
+use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec, oversized, repeats};
 use crate::log::ActiveProducer;
 use crate::types::{Offset, PartitionIndex, TopicName};
 
+/// What a producer takes while the response is built, encoded and not.
+const PRODUCER_BYTES: usize = 128;
+
 /// Answers a DescribeProducers request.
 pub fn handle(request: Request) -> Outcome {
-    let body: DescribeProducersRequest = match codec::decode(&request) {
+    let mut body: DescribeProducersRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
-    let bytes = blocking::bytes_like(request.body.len());
+    let name = |topic: &TopicRequest| topic.name.clone();
+    repeats::merge_topics(&mut body.topics, name, |topic| &mut topic.partition_indexes, |i| *i);
+    // Without repeats, the response takes less than the state of all producers.
+    let bytes = request.broker.budget.pool(Pool::ProducerState).used_bytes();
     let Request { version, broker, .. } = request;
     blocking::later_reply(broker, version, bytes, move |broker| response(broker, body.topics))
 }
 
 fn response(broker: &Broker, topics: Vec<TopicRequest>) -> DescribeProducersResponse {
-    let mut seen = HashSet::new();
+    let mut bytes = 0;
     let topics = topics.into_iter().map(|topic| {
         let refusal = refusal(broker, &topic.name);
         let mut partitions = Vec::new();
         for &index in &topic.partition_indexes {
-            if !seen.insert((topic.name.clone(), index)) {
-                continue;
-            }
-            partitions.push(match &refusal {
+            let mut described = match &refusal {
                 Some((code, message)) => failed(index, *code, Some(message)),
                 None => partition(broker, &topic.name, index),
-            });
+            };
+            let more = described.active_producers.len() * PRODUCER_BYTES;
+            if oversized::refuses(broker, "DescribeProducers", bytes + more) {
+                described = failed(index, oversized::CODE, Some(oversized::MESSAGE));
+            } else {
+                bytes += more;
+            }
+            partitions.push(described);
         }
         TopicResponse::default().with_partitions(partitions).with_name(topic.name)
     });
@@ -51,10 +60,12 @@ fn response(broker: &Broker, topics: Vec<TopicRequest>) -> DescribeProducersResp
 /// Why nothing is told of any partition of a topic.
 fn refusal(broker: &Broker, name: &str) -> Option<(ErrorCode, String)> {
     if let Err(invalid) = TopicName::new(name) {
-        return Some((
-            ErrorCode::InvalidTopicException,
-            format!("Topic name is invalid: {invalid}"),
-        ));
+        let mut message = format!("Topic name is invalid: {invalid}");
+        if codec::quoted(name) != name {
+            // It is repeated for each partition.
+            message = message.replace(name, codec::quoted(name));
+        }
+        return Some((ErrorCode::InvalidTopicException, message));
     }
     let unknown = ErrorCode::UnknownTopicOrPartition;
     broker.metadata.image().topic(name).is_none().then(|| (unknown, unknown.text().to_owned()))

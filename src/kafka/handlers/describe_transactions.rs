@@ -3,45 +3,55 @@
 //! Deviation: what is named twice is answered once. A transaction may be in very many partitions, so a short request for the same
 //! one again and again would call for an answer without bounds.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{
-    DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId as WireProducerId,
+    DescribeTransactionsRequest, ProducerId as WireProducerId,
     TransactionalId as WireTransactionalId,
 };
 
-use crate::broker::Broker;
+use crate::broker::{BoxFuture, Broker};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::transactions::{
     TransactionCommand, TransactionDescription, TransactionReply,
 };
 use crate::kafka::coordinators::Asked;
+use crate::kafka::long_list::{self, Entries, EntrySize};
 use crate::kafka::transactions::{self, Codes, state_name};
-use crate::kafka::{ErrorCode, Outcome, Request, codec, coordinators};
+use crate::kafka::{ErrorCode, Outcome, Request, codec, oversized, repeats};
 
 /// Answers a DescribeTransactions request.
 pub fn handle(request: Request) -> Outcome {
-    let body: DescribeTransactionsRequest = match codec::decode(&request) {
+    let mut body: DescribeTransactionsRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
     let Request { version, broker, .. } = request;
-    let ids = unique(body.transactional_ids);
-    let bytes = ids.iter().map(|id| broker.transaction_state_bytes(id));
-    let bytes = bytes.fold(0, usize::saturating_add);
-    let answering = Arc::clone(&broker);
-    coordinators::later_long(&broker, version, bytes, move || {
-        let asked: Vec<_> = ids.iter().map(|id| ask(&answering, id)).collect();
-        async move {
-            let mut states = Vec::with_capacity(asked.len());
-            for (id, asked) in ids.into_iter().zip(asked) {
-                states.push(state(asked.await).with_transactional_id(id));
-            }
-            DescribeTransactionsResponse::default().with_transaction_states(states)
-        }
-    })
+    repeats::remove(&mut body.transactional_ids, WireTransactionalId::clone);
+    long_list::respond(&broker, version, Transactions, body.transactional_ids)
+}
+
+struct Transactions;
+
+impl Entries for Transactions {
+    const API: &'static str = "DescribeTransactions";
+    const FLEXIBLE_FROM: i16 = 0;
+    type Asked = WireTransactionalId;
+    type Entry = TransactionState;
+
+    fn size(&self, broker: &Broker, id: &WireTransactionalId) -> EntrySize {
+        EntrySize { state_bytes: broker.transaction_state_bytes(id), rows: 0 }
+    }
+
+    fn ask(&self, broker: &Arc<Broker>, id: &WireTransactionalId) -> BoxFuture<TransactionState> {
+        let (described, id) = (ask(broker, id), id.clone());
+        Box::pin(async move { state(described.await).with_transactional_id(id) })
+    }
+
+    fn refuse(&self, id: WireTransactionalId) -> TransactionState {
+        state(Err(oversized::CODE)).with_transactional_id(id)
+    }
 }
 
 fn ask(broker: &Arc<Broker>, id: &str) -> Asked<TransactionDescription> {
@@ -52,11 +62,6 @@ fn ask(broker: &Arc<Broker>, id: &str) -> Asked<TransactionDescription> {
         TransactionReply::Describe(described) => described,
         other => transactions::unexpected(&other),
     })
-}
-
-fn unique(ids: Vec<WireTransactionalId>) -> Vec<WireTransactionalId> {
-    let mut seen = HashSet::with_capacity(ids.len());
-    ids.into_iter().filter(|id| seen.insert(id.clone())).collect()
 }
 
 fn state(described: Result<TransactionDescription, ErrorCode>) -> TransactionState {

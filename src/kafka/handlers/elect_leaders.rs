@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use crate::broker::Broker;
 use crate::broker::cluster::LeaderState;
-use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec};
+use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec, oversized, repeats};
 use crate::metadata::Image;
 use crate::types::PartitionIndex;
 
@@ -25,10 +25,14 @@ const ELEMENT_BYTES: usize = 256;
 
 /// Answers an ElectLeaders request.
 pub fn handle(request: Request) -> Outcome {
-    let body: ElectLeadersRequest = match codec::decode(&request) {
+    let mut body: ElectLeadersRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
+    if let Some(topics) = &mut body.topic_partitions {
+        let name = |topic: &TopicPartitions| topic.topic.clone();
+        repeats::merge_topics(topics, name, |topic| &mut topic.partitions, |index| *index);
+    }
     let image = request.broker.metadata.image();
     let (version, broker) = (request.version, Arc::clone(&request.broker));
     let asked: usize = body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
@@ -37,6 +41,11 @@ pub fn handle(request: Request) -> Outcome {
         return codec::reply(&respond(&body, &image, &broker, version), version);
     }
     let bytes = elements * ELEMENT_BYTES;
+    if body.topic_partitions.is_none() && oversized::refuses(&broker, "ElectLeaders", bytes) {
+        return oversized::reply(version >= 1, version, |code| {
+            ElectLeadersResponse::default().with_error_code(code)
+        });
+    }
     blocking::later_reply(request.broker, version, bytes, move |_| {
         respond(&body, &image, &broker, version)
     })
@@ -98,7 +107,7 @@ fn of_partition(
     let unknown =
         |message: String| result(index, ErrorCode::UnknownTopicOrPartition, Some(&message));
     let Some(topic) = image.topic(name) else {
-        return unknown(format!("No such topic as {name}"));
+        return unknown(format!("No such topic as {}", codec::quoted(name)));
     };
     let Some(state) = topic.partition(PartitionIndex::new(index)) else {
         return unknown(format!("No such partition as {name}-{index}"));

@@ -2,7 +2,7 @@
 //! KIP-1166.
 //!
 //! There is one replica: no preferred one is ever named, and a request that claims to come from another is told that there is
-//! no such replica.
+//! no such replica. A partition that is named twice is answered once, for the last position named.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +11,19 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition as AskedPartition;
 
 use crate::broker::fetch_sessions::{
-    Answer, Included, MustSend, SessionAsk, SessionError, SessionFetch, SessionPartition,
-    SessionRequest, SessionTopic,
+    Conditions, SessionAsk, SessionError, SessionPartition, SessionRequest, SessionTopic,
 };
 use crate::broker::{
-    Broker, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Lookup, Reader,
+    AnswerPermit, Broker, Fetch, FetchError, Fetched, Lookup, Reader, SessionFetched,
 };
+use crate::env::Pool;
 use crate::kafka::codec::fetch::{
     FetchHead, FetchPartition as Answered, FetchResponse, LeaderEndpoint,
 };
 use crate::kafka::codec::{LeaderIdAndEpoch, TopicKey};
-use crate::kafka::{ErrorCode, Outcome, Peer, Request, Response, codec, read_errors};
+use crate::kafka::{
+    ErrorCode, Outcome, Peer, Request, Response, codec, offload, read_errors, repeats,
+};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
@@ -35,6 +37,12 @@ const STORAGE_ERROR_FROM: i16 = 6;
 /// First version that is told the leader where the client asked another or in an older epoch (KIP-951).
 const LEADER_FROM: i16 = 16;
 
+/// Partitions of a session that are read on an async thread.
+const PARTITIONS_INLINE_MAX: usize = 2_048;
+
+/// A response with more bytes than this beside its records is counted until it is sent.
+const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
+
 /// Answers a Fetch request.
 pub fn handle(request: Request) -> Outcome {
     let body = match codec::fetch::request(&request) {
@@ -43,7 +51,8 @@ pub fn handle(request: Request) -> Outcome {
     };
     let Request { version, broker, peer, .. } = request;
     let now = broker.env.clock.monotonic();
-    let session = match broker.fetch_sessions.begin(session_request(&body, version), now) {
+    let asked = session_request(&body, version);
+    let session = match broker.fetch_sessions.begin_under(asked, conditions(&broker, &body), now) {
         Ok(session) => session,
         Err(error) => return Outcome::Ready(refused(version, error)),
     };
@@ -56,11 +65,23 @@ pub fn handle(request: Request) -> Outcome {
         None if session.partitions.iter().all(is_unknown) => Isolation::ReadUncommitted,
         None => return Outcome::Ready(without_isolation(version, &body)),
     };
-    let asked = fetch(&broker, &body, isolation, &session);
-    let reader = asked.reader;
-    let step = broker.fetch(asked);
-    let reply = Reply { version, reader, broker, peer };
-    Outcome::of_step(step, move |fetched| Ok(reply.response(session, fetched)))
+    let limits = limits(&broker, &body, isolation);
+    let is_large = session.partitions.len() > PARTITIONS_INLINE_MAX;
+    let reply = Reply { version, reader: limits.reader, broker, peer };
+    let read = move || {
+        let step = reply.broker.fetch_in_session(session, limits);
+        Outcome::of_step(step, move |fetched| Ok(reply.response(fetched)))
+    };
+    if is_large { Outcome::Serial(Box::pin(offload::handle(read))) } else { read() }
+}
+
+fn conditions(broker: &Broker, body: &FetchRequest) -> Conditions {
+    let directories = broker.partitions.directories().iter();
+    Conditions {
+        isolation: codec::isolation(body.isolation_level),
+        reader: Some(reader(body)),
+        offline_directories: directories.filter(|directory| directory.is_offline()).count(),
+    }
 }
 
 fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
@@ -73,6 +94,7 @@ fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
             (key, session_ask(partition))
         }));
     }
+    repeats::merge(&mut asked, |(partition, _)| partition.clone(), |first, later| *first = later);
     let mut forgotten = Vec::new();
     for topic in &body.forgotten_topics_data {
         let key = session_topic(version, &topic.topic, topic.topic_id.into_bytes());
@@ -132,27 +154,16 @@ fn without_isolation(version: i16, body: &FetchRequest) -> Response {
     response.finish()
 }
 
-fn fetch(
-    broker: &Broker,
-    body: &FetchRequest,
-    isolation: Isolation,
-    session: &SessionFetch,
-) -> Fetch {
+/// The fetch without its partitions, which the session decides.
+fn limits(broker: &Broker, body: &FetchRequest, isolation: Isolation) -> Fetch {
     let bytes_max = bytes(body.max_bytes.min(broker.settings.fetch_max_bytes));
-    let partitions = session.partitions.iter().map(|(partition, ask)| FetchPartition {
-        partition: find(broker, partition),
-        offset: ask.offset,
-        current_leader_epoch: ask.current_leader_epoch,
-        last_fetched_epoch: ask.last_fetched_epoch,
-        bytes_max: bytes(ask.bytes_max),
-    });
     Fetch {
         wait: Duration::from_millis(u64::try_from(body.max_wait_ms).unwrap_or(0)),
         bytes_min: bytes(body.min_bytes).min(bytes_max),
         bytes_max,
         reader: reader(body),
         isolation,
-        partitions: partitions.collect(),
+        partitions: Vec::new(),
     }
 }
 
@@ -196,23 +207,17 @@ struct Reply {
 }
 
 impl Reply {
-    fn response(&self, session: SessionFetch, fetched: FetchedPartitions) -> Response {
-        let names: Vec<SessionPartition> =
-            session.partitions.iter().map(|(partition, _)| partition.clone()).collect();
-        let answers: Vec<Answer> = fetched.iter().map(session_answer).collect();
-        let env = &self.broker.env;
-        let (sessions, now) = (&self.broker.fetch_sessions, env.clock.monotonic());
-        let reply = match session.finish(sessions, &answers, now, env.random.as_ref()) {
-            Ok(reply) => reply,
+    fn response(&self, fetched: Result<SessionFetched, SessionError>) -> Response {
+        let response = match fetched {
+            Ok(fetched) => self.encode(fetched.session_id, fetched.partitions),
             Err(error) => return refused(self.version, error),
         };
-        let included = |place: usize| match &reply.included {
-            Included::All => true,
-            Included::Marked(marks) => marks.get(place).copied().unwrap_or(false),
-        };
-        let sent = names.into_iter().zip(fetched).enumerate();
-        let sent = sent.filter(|(place, _)| included(*place)).map(|(_, answer)| answer).collect();
-        self.encode(reply.session_id, sent)
+        if response.uncovered_len() <= UNCOUNTED_BYTES_MAX {
+            return response;
+        }
+        // A short request in a large session has no permit of its own that could cover this.
+        let permit = self.broker.budget.pool(Pool::DecodedRequests).empty_permit();
+        response.covered_by(AnswerPermit::of(permit))
     }
 
     fn encode(
@@ -309,26 +314,6 @@ fn answer(response: &mut FetchResponse, partition: &SessionPartition, fetched: F
         ..Answered::failed(partition.partition, ErrorCode::None)
     };
     response.partition(&answered, fetched.records);
-}
-
-fn session_answer(result: &Result<Fetched, FetchError>) -> Answer {
-    match result {
-        Ok(fetched) => Answer {
-            bytes: fetched.records.len,
-            high_watermark: fetched.high_watermark,
-            log_start: fetched.log_start,
-            must_send: match fetched.diverging {
-                Some(_) => MustSend::Diverging,
-                None => MustSend::IfNew,
-            },
-        },
-        Err(_) => Answer {
-            bytes: 0,
-            high_watermark: Offset::NONE,
-            log_start: Offset::NONE,
-            must_send: MustSend::Error,
-        },
-    }
 }
 
 /// Lengths of the runs of partitions that share a topic, as the response groups them.

@@ -8,7 +8,9 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, codec, coordinators};
+use crate::kafka::{
+    Disconnect, ErrorCode, Outcome, Request, Response, codec, coordinators, repeats,
+};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -20,10 +22,11 @@ const MESSAGE_FROM: i16 = 1;
 
 /// Answers a FindCoordinator request.
 pub fn handle(request: Request) -> Outcome {
-    let body: FindCoordinatorRequest = match codec::decode(&request) {
+    let mut body: FindCoordinatorRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
+    repeats::remove(&mut body.coordinator_keys, StrBytes::clone);
     let known = matches!(body.key_type, GROUP | TRANSACTION);
     // Nobody asks for a coordinator: no reason to make its topic.
     let nothing = request.version >= SEVERAL_FROM && body.coordinator_keys.is_empty();

@@ -6,7 +6,7 @@ use kafka_protocol::messages::list_config_resources_response::ConfigResource as 
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::broker::configs::ResourceType;
-use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec};
+use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec, oversized};
 use crate::metadata::{ConfigResource, Image};
 
 /// First version that names types of resources.
@@ -40,6 +40,10 @@ pub fn handle(request: Request) -> Outcome {
         return codec::reply(&respond(&body, &image, version), version);
     }
     let bytes = resources * RESOURCE_BYTES;
+    if oversized::refuses(&request.broker, "ListConfigResources", bytes) {
+        let refused = |code| ListConfigResourcesResponse::default().with_error_code(code);
+        return oversized::reply(true, version, refused);
+    }
     blocking::later_reply(request.broker, version, bytes, move |_| respond(&body, &image, version))
 }
 

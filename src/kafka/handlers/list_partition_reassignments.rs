@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
-use crate::kafka::{Outcome, Request, blocking, codec};
+use crate::kafka::{Outcome, Request, blocking, codec, repeats};
 use crate::metadata::{Image, PartitionState, Topic};
 
 /// Partitions that are looked at on the async thread.
@@ -21,10 +21,14 @@ const MOVING_SHARE: usize = 16;
 
 /// Answers a ListPartitionReassignments request.
 pub fn handle(request: Request) -> Outcome {
-    let body: ListPartitionReassignmentsRequest = match codec::decode(&request) {
+    let mut body: ListPartitionReassignmentsRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
+    if let Some(topics) = &mut body.topics {
+        repeats::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
+        topics.iter_mut().for_each(|topic| topic.partition_indexes.sort_unstable());
+    }
     let image = request.broker.metadata.image();
     if image.partition_count <= PARTITIONS_INLINE_MAX {
         return codec::reply(&respond(&body, &image), request.version);
@@ -47,7 +51,7 @@ fn respond(
             .iter()
             .filter_map(|asked| {
                 let topic = image.topic(asked.name.as_str())?;
-                ongoing(topic, |index| asked.partition_indexes.contains(&index))
+                ongoing(topic, |index| asked.partition_indexes.binary_search(&index).is_ok())
             })
             .collect(),
     };

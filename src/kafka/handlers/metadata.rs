@@ -19,7 +19,7 @@ use crate::broker::cluster::{
 };
 use crate::broker::topics::{NotCreated, is_internal};
 use crate::kafka::codec::LongList;
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, blocking, codec, oversized};
 use crate::metadata::{Image, PartitionState, Topic};
 use crate::types::{TopicId, TopicName};
 
@@ -59,6 +59,10 @@ pub fn handle(request: Request) -> Outcome {
     };
     let image = request.broker.metadata.image();
     let size = asked.size(&image);
+    if oversized::refuses(&request.broker, "Metadata", size * ELEMENT_BYTES) {
+        let has_code = version >= ERROR_OF_ALL_FROM || !matches!(asked, Asked::Everything);
+        return oversized::reply(has_code, version, |_| refused(&body, version, oversized::CODE));
+    }
     if creates(&request, &body, &image, &asked) {
         let broker = Arc::clone(&request.broker);
         let partitions = usize::try_from(broker.in_force.get().num_partitions).unwrap_or(0);

@@ -1,6 +1,7 @@
 //! OffsetFetch (9), versions 1-10. KIP-88, KIP-320, KIP-447, KIP-482, KIP-709, KIP-848.
 //!
 //! Answers stand in the order of the request, but for topic ids that do not exist, which come last as with Kafka.
+//! A group, topic or partition that is named twice is answered once.
 
 use std::sync::Arc;
 
@@ -13,18 +14,23 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
 
-use crate::broker::Broker;
+use crate::broker::{BoxFuture, Broker};
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::codec::offsets::{self, TOPIC_IDS_FROM};
 use crate::kafka::coordinators::Asked;
-use crate::kafka::groups::{self};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, codec, coordinators};
+use crate::kafka::long_list::{self, Entries, EntrySize, ROW_BYTES};
+use crate::kafka::{
+    Disconnect, ErrorCode, Outcome, Request, codec, coordinators, groups, oversized, repeats,
+};
 use crate::metadata::Image;
 
 /// First version with an error of the group, and with null for all its topics.
 const GROUP_ERROR_FROM: i16 = 2;
 /// First version that asks for several groups.
 const SEVERAL_FROM: i16 = 8;
+
+/// Most partitions that may be named for one group: its coordinator answers them in one step.
+const GROUP_ROWS_MAX: usize = 262_144;
 
 /// Answers an OffsetFetch request.
 pub fn handle(request: Request) -> Outcome {
@@ -34,36 +40,101 @@ pub fn handle(request: Request) -> Outcome {
         Err(disconnect) => return Outcome::Close(disconnect),
     };
     let require_stable = body.require_stable;
-    let groups = match groups_of(body, version) {
+    let mut groups = match groups_of(body, version) {
         Ok(groups) => groups,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
-    let bytes = groups.iter().map(|group| known_bytes(&request, group));
-    let bytes = bytes.fold(0, usize::saturating_add);
-    let broker = Arc::clone(&request.broker);
+    remove_repeats(&mut groups);
+    let (entries, broker) = (Groups { version, require_stable }, request.broker);
+    if version >= SEVERAL_FROM {
+        return long_list::respond(&broker, version, entries, groups);
+    }
+    let group = groups.pop().expect("versions before 8 ask about one group");
+    if version < GROUP_ERROR_FROM && has_too_many_rows(&broker, &group) {
+        // This version can only say so for each partition, which is what does not fit.
+        return Outcome::Close(Disconnect(oversized::MESSAGE.to_owned()));
+    }
+    let (bytes, answering) = (entries.size(&broker, &group).reply_bytes(), Arc::clone(&broker));
     coordinators::later_long(&broker, version, bytes, move || {
-        let image = request.broker.metadata.image();
-        let ask = |group| AskedGroup::ask(&request, &image, group, require_stable);
-        let asked: Vec<_> = groups.into_iter().map(ask).collect();
+        let answer = entries.ask(&answering, &group);
         async move {
-            let mut answered = Vec::with_capacity(asked.len());
-            for group in asked {
-                answered.push(group.answer(&request.broker, version).await);
+            let answer = answer.await;
+            let metadata = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let bytes = metadata.flat_map(|row| &row.metadata).map(|text| text.len()).sum();
+            if !oversized::refuses(&answering, Groups::API, bytes) {
+                return response_of_one(answer);
             }
-            response(answered, version)
+            let topics = group.topics.clone().filter(|_| version < GROUP_ERROR_FROM);
+            let refused = entries.refuse(group);
+            response_of_one(match topics {
+                Some(topics) => error_in_partitions(refused, &topics),
+                None => refused,
+            })
         }
     })
 }
 
-/// About how much memory the state takes that is asked for: no more than the shard has, and a row for each partition that is named.
-fn known_bytes(request: &Request, group: &OffsetFetchRequestGroup) -> usize {
-    const ROW_BYTES: usize = 128;
-    /// Metadata of the usual longest length (`offset.metadata.max.bytes`).
-    const METADATA_BYTES: usize = 4096;
-    let all = request.broker.group_state_bytes(&group.group_id);
-    let Some(topics) = &group.topics else { return all };
-    let rows: usize = topics.iter().map(|topic| topic.partition_indexes.len()).sum();
-    rows.saturating_mul(ROW_BYTES) + rows.saturating_mul(METADATA_BYTES).min(all)
+fn remove_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
+    let join = |first: &mut OffsetFetchRequestGroup, later: OffsetFetchRequestGroup| {
+        match (&mut first.topics, later.topics) {
+            (Some(topics), Some(more)) => topics.extend(more),
+            // All topics.
+            _ => first.topics = None,
+        }
+    };
+    repeats::merge(groups, |group| group.group_id.clone(), join);
+    for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
+        let key = |topic: &OffsetFetchRequestTopics| (topic.name.clone(), topic.topic_id);
+        repeats::merge_topics(topics, key, |topic| &mut topic.partition_indexes, |index| *index);
+    }
+}
+
+fn rows(group: &OffsetFetchRequestGroup) -> usize {
+    group.topics.iter().flatten().map(|topic| topic.partition_indexes.len()).sum()
+}
+
+fn has_too_many_rows(broker: &Broker, group: &OffsetFetchRequestGroup) -> bool {
+    let limit = broker.answer_memory.limit_bytes().min(GROUP_ROWS_MAX * ROW_BYTES);
+    oversized::exceeds(broker, Groups::API, rows(group) * ROW_BYTES, limit)
+}
+
+#[derive(Clone, Copy)]
+struct Groups {
+    version: i16,
+    require_stable: bool,
+}
+
+impl Entries for Groups {
+    const API: &'static str = "OffsetFetch";
+    const FLEXIBLE_FROM: i16 = 6;
+    type Asked = OffsetFetchRequestGroup;
+    type Entry = OffsetFetchResponseGroup;
+
+    fn size(&self, broker: &Broker, group: &Self::Asked) -> EntrySize {
+        /// Metadata of the usual longest length (`offset.metadata.max.bytes`).
+        const METADATA_BYTES: usize = 4096;
+        let (all, rows) = (broker.group_state_bytes(&group.group_id), rows(group));
+        let state_bytes = if group.topics.is_some() { all.min(rows * METADATA_BYTES) } else { all };
+        EntrySize { state_bytes, rows }
+    }
+
+    fn ask(&self, broker: &Arc<Broker>, group: &Self::Asked) -> BoxFuture<Self::Entry> {
+        if has_too_many_rows(broker, group) {
+            return Box::pin(std::future::ready(refused(group.group_id.clone())));
+        }
+        let (asked, version) = (AskedGroup::ask(broker, *self, group.clone()), self.version);
+        let broker = Arc::clone(broker);
+        Box::pin(async move { asked.answer(&broker, version).await })
+    }
+
+    fn refuse(&self, group: Self::Asked) -> Self::Entry {
+        refused(group.group_id)
+    }
+}
+
+fn refused(group: GroupId) -> OffsetFetchResponseGroup {
+    let refused = OffsetFetchResponseGroup::default().with_group_id(group);
+    refused.with_error_code(oversized::CODE.number())
 }
 
 /// The groups that are asked about: one, at the top level, before version 8.
@@ -98,23 +169,19 @@ struct AskedGroup {
 }
 
 impl AskedGroup {
-    fn ask(
-        request: &Request,
-        image: &Image,
-        mut group: OffsetFetchRequestGroup,
-        require_stable: bool,
-    ) -> Self {
-        let version = request.version;
+    fn ask(broker: &Arc<Broker>, asking: Groups, mut group: OffsetFetchRequestGroup) -> Self {
+        let Groups { version, require_stable } = asking;
         let by_id = version >= TOPIC_IDS_FROM;
         if by_id {
-            group.topics.iter_mut().flatten().for_each(|topic| set_name(topic, image));
+            let image = broker.metadata.image();
+            group.topics.iter_mut().flatten().for_each(|topic| set_name(topic, &image));
         }
         let (id, topics) = (group.group_id.clone(), group.topics.clone());
         if by_id && let Some(topics) = &mut group.topics {
             topics.retain(|topic| !topic.name.is_empty());
         }
         let command = GroupCommand::FetchOffsets { version, group, require_stable };
-        let answer = groups::ask(&request.broker, &id, command);
+        let answer = groups::ask(broker, &id, command);
         Self { id, topics, answer }
     }
 
@@ -202,11 +269,8 @@ fn with_ids(mut group: OffsetFetchResponseGroup, image: &Image) -> OffsetFetchRe
     group
 }
 
-fn response(mut groups: Vec<OffsetFetchResponseGroup>, version: i16) -> OffsetFetchResponse {
-    if version >= SEVERAL_FROM {
-        return OffsetFetchResponse::default().with_groups(groups);
-    }
-    let group = groups.pop().expect("versions before 8 ask about one group");
+/// The response of the versions that ask about one group.
+fn response_of_one(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     OffsetFetchResponse::default()
         .with_error_code(group.error_code)
         .with_topics(group.topics.into_iter().map(topic_of_one_group).collect())

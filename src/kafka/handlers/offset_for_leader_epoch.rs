@@ -7,17 +7,23 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use crate::broker::{FetchError, ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
-use crate::kafka::{Outcome, Request, codec, read_errors};
+use crate::kafka::{Outcome, Request, codec, read_errors, repeats};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, PartitionIndex};
 
 /// Answers an OffsetForLeaderEpoch request.
 pub fn handle(request: Request) -> Outcome {
-    let body: OffsetForLeaderEpochRequest = match codec::decode(&request) {
+    let mut body: OffsetForLeaderEpochRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
     let Request { version, broker, .. } = request;
+    repeats::merge_topics(
+        &mut body.topics,
+        |topic| topic.topic.clone(),
+        |topic| &mut topic.partitions,
+        |asked| (asked.partition, asked.current_leader_epoch, asked.leader_epoch),
+    );
     let mut questions = Vec::new();
     for topic in &body.topics {
         questions.extend(topic.partitions.iter().map(|partition| OffsetQuestion {

@@ -25,6 +25,8 @@ pub enum Cause {
     Http,
     /// Sent what could not be served under this API key; −1 where there is none.
     Request(i16),
+    /// Was being sent a response that could not be completed.
+    Io,
     /// Made a handler fail; ours to repair.
     Panic,
     /// Has too many connections.

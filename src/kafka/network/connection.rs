@@ -9,6 +9,8 @@
 //! Requests are started in the order in which they came, also while replies to earlier ones are still to come; replies leave in
 //! that order. What is not read while the limits of [`super::replies`] are reached, or while the peer does not take its replies,
 //! stays in the socket.
+//!
+//! A peer that shuts down its sending side still gets the replies that it is owed.
 
 use std::any::Any;
 use std::convert::Infallible;
@@ -21,7 +23,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Sleep, sleep, timeout};
 
 use super::control::{Control, Wish};
 use super::dispatch::{Dispatch, FindApi};
@@ -31,7 +33,7 @@ use super::outbox::Outbox;
 use super::replies::{Progress, Replies};
 use super::tally::Tally;
 use crate::broker::Broker;
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, Pool};
 use crate::kafka::api_table::Api;
 use crate::kafka::handler::{Disconnect, Peer};
 
@@ -57,6 +59,13 @@ const MEMORY_WAIT: Duration = Duration::from_secs(15);
 
 /// While others wait for memory, so much of a frame that holds some must arrive between two looks of [`Idle`], five seconds.
 const ARRIVING_BYTES_MIN: usize = 64 * 1024;
+
+/// The same for a response that holds memory: so much of it must leave.
+const LEAVING_BYTES_MIN: usize = 64 * 1024;
+
+/// How long a fetch may go on waiting for data after its peer has stopped sending. A peer that has
+/// gone looks the same as one that has only shut down its sending side.
+const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
 
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
@@ -88,6 +97,11 @@ pub enum End {
     /// What had arrived of a frame kept memory from others.
     #[error("a frame came too slowly while others waited for memory (highwater.memory.bytes)")]
     Slow,
+    /// A response that the peer did not read kept memory from others.
+    #[error(
+        "a response was read too slowly while others waited for memory (highwater.memory.bytes)"
+    )]
+    SlowReader,
 }
 
 /// A connection only ends, it yields nothing.
@@ -102,6 +116,8 @@ pub struct Connection {
     outbox: Outbox,
     idle: Idle,
     control: Arc<Control>,
+    broker: Arc<Broker>,
+    /// The pool of request frames.
     budget: Arc<ByteBudget>,
     /// Covers replies that the peer has not taken.
     unsent: Option<BytePermit>,
@@ -113,6 +129,12 @@ pub struct Connection {
     read_bytes: usize,
     /// Something of a frame was here then, and the connection was reading on.
     held_part: bool,
+    /// Written since the last look.
+    written_bytes: usize,
+    /// A response held memory then.
+    held_response: bool,
+    /// Set when the peer has stopped sending: the end of long polls.
+    half_closed: Option<Pin<Box<Sleep>>>,
 }
 
 impl Connection {
@@ -140,12 +162,16 @@ impl Connection {
             outbox: Outbox::new(Arc::clone(&broker.answer_memory)),
             idle: Idle::new(max_idle),
             control,
-            budget: Arc::clone(&broker.budget),
+            broker: Arc::clone(&broker),
+            budget: broker.budget.pool(Pool::Requests),
             unsent: None,
             memory: None,
             ending: None,
             read_bytes: 0,
             held_part: false,
+            written_bytes: 0,
+            held_response: false,
+            half_closed: None,
             dispatch: Dispatch::new(broker, Arc::new(peer), find),
         }
     }
@@ -196,7 +222,11 @@ impl Connection {
                     has_more = false;
                     continue;
                 }
-                Poll::Ready(0) => return Poll::Ready(Err(End::Peer)),
+                Poll::Ready(0) => {
+                    self.replies.end(End::Peer);
+                    self.half_closed = Some(Box::pin(sleep(HALF_CLOSED_POLL_MAX)));
+                    continue;
+                }
                 Poll::Ready(bytes) => {
                     read += bytes;
                     self.read_bytes += bytes;
@@ -214,6 +244,10 @@ impl Connection {
             let all_started = self.start_requests();
             match self.replies.poll(&mut self.outbox, cx) {
                 Progress::Some if !all_started => {}
+                Progress::Some | Progress::None if self.is_poll_abandoned(cx) => {
+                    self.ending = Some(End::Peer);
+                    return true;
+                }
                 Progress::Some | Progress::None => return all_started,
                 Progress::End(end) => {
                     self.ending = Some(end);
@@ -221,6 +255,12 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// True if a fetch still waits for data although its peer stopped sending a while ago.
+    fn is_poll_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(deadline) = &mut self.half_closed else { return false };
+        self.replies.is_long_poll() && deadline.as_mut().poll(cx).is_ready()
     }
 
     /// Calls the handlers of the requests that are here as a whole; true if none is left.
@@ -263,6 +303,7 @@ impl Connection {
         let before = self.outbox.len();
         let flushed = self.outbox.poll_flush(&mut self.stream, cx);
         if self.outbox.len() < before {
+            self.written_bytes += before - self.outbox.len();
             self.idle.touch();
         }
         flushed
@@ -278,6 +319,9 @@ impl Connection {
 
     /// Reads what has arrived.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, End>> {
+        if self.budget.is_short() && self.memory.is_none() {
+            self.frames.shrink(&self.budget);
+        }
         self.frames.reclaim_lent();
         if self.frames.is_released() {
             // A connection that says nothing holds no buffer.
@@ -299,7 +343,9 @@ impl Connection {
             let budget = Arc::clone(&self.budget);
             let take = async move { timeout(MEMORY_WAIT, budget.take(size)).await.ok().flatten() };
             self.memory = Some(Box::pin(take));
-            return self.poll_permit(size, cx);
+            let queued = self.poll_permit(size, cx);
+            self.broker.evict_caches_if_short();
+            return queued;
         };
         let permit = ready!(waiting.as_mut().poll(cx));
         self.memory = None;
@@ -310,6 +356,7 @@ impl Connection {
         loop {
             match ready!(self.idle.poll(self.standing(), cx)) {
                 Due::Look if self.is_slow() => return Poll::Ready(Err(End::Slow)),
+                Due::Look if self.is_slow_reader() => return Poll::Ready(Err(End::SlowReader)),
                 Due::Look => self.frames.reclaim_lent(),
                 Due::Close => return Poll::Ready(Err(End::Idle)),
                 Due::Release => {
@@ -323,7 +370,7 @@ impl Connection {
     fn standing(&self) -> Standing {
         if self.ending.is_none() && !self.replies.is_empty() {
             Standing::Owed
-        } else if self.frames.holds_part() {
+        } else if self.frames.holds_part() || self.holds_response() {
             Standing::InFrame
         } else {
             Standing::AtRest
@@ -340,6 +387,18 @@ impl Connection {
         let held = std::mem::replace(&mut self.held_part, holds);
         let read = std::mem::take(&mut self.read_bytes);
         held && holds && read < ARRIVING_BYTES_MIN && self.budget.is_wanted()
+    }
+
+    /// True if others wait for memory that a response holds whose peer reads next to nothing.
+    fn is_slow_reader(&mut self) -> bool {
+        let holds = self.holds_response();
+        let held = std::mem::replace(&mut self.held_response, holds);
+        let written = std::mem::take(&mut self.written_bytes);
+        held && holds && written < LEAVING_BYTES_MIN && self.budget.is_wanted()
+    }
+
+    fn holds_response(&self) -> bool {
+        self.outbox.uncovered_len() > UNSENT_BYTES_FREE || self.outbox.holds_permit()
     }
 
     /// The broker stops: replies that are owed leave, nothing new is started. A fetch that waits for data is owed nothing.

@@ -1,4 +1,4 @@
-//! From a frame to its handler: header, table row, guard.
+//! From a frame to its handler: header, table row, admission.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +7,12 @@ use bytes::Bytes;
 
 use super::header::{RequestHead, ResponseHead};
 use crate::broker::Broker;
-use crate::kafka::api_table::{API_VERSIONS, Api, Body};
+use crate::env::{ByteBudget, Pool};
+use crate::kafka::admission::{self, Admitted};
+use crate::kafka::api_table::{API_VERSIONS, Api};
 use crate::kafka::handler::{Disconnect, Outcome, Peer, Request};
 use crate::kafka::handlers::api_versions;
-use crate::kafka::{guard, wire::Malformed};
+use crate::kafka::wire::Malformed;
 
 /// The table of APIs.
 pub type FindApi = fn(i16) -> Option<&'static Api>;
@@ -28,6 +30,8 @@ pub struct Started {
     pub read_at: Duration,
     /// What the handler said.
     pub outcome: Outcome,
+    /// Memory that the request holds outside the budget until it is answered.
+    pub uncounted_bytes: usize,
 }
 
 /// Starts the requests of one connection.
@@ -36,6 +40,7 @@ pub struct Dispatch {
     broker: Arc<Broker>,
     peer: Arc<Peer>,
     find: FindApi,
+    decoded_requests: Arc<ByteBudget>,
     /// The client id of the last request, as on the wire and as text: it hardly ever changes within a connection.
     client_id: (Vec<u8>, Arc<str>),
 }
@@ -43,7 +48,8 @@ pub struct Dispatch {
 impl Dispatch {
     /// For requests of `peer`.
     pub fn new(broker: Arc<Broker>, peer: Arc<Peer>, find: FindApi) -> Self {
-        Self { broker, peer, find, client_id: (Vec::new(), Arc::from("")) }
+        let decoded_requests = broker.budget.pool(Pool::DecodedRequests);
+        Self { broker, peer, find, decoded_requests, client_id: (Vec::new(), Arc::from("")) }
     }
 
     /// Finds the row of a request, checks the body and calls the handler. What Kafka answers by closing the connection is
@@ -62,23 +68,23 @@ impl Dispatch {
             tagged: api.has_tagged_response_header(head.version),
         };
         let version = head.version;
-        let outcome = if api.versions.contains(&version) {
+        let Admitted { outcome, uncounted_bytes } = if api.versions.contains(&version) {
             self.call(api, version, frame)
         } else if api.key == API_VERSIONS {
             // The one API that answers for versions that it does not know (KIP-511).
-            api_versions::unsupported_version()
+            Admitted { outcome: api_versions::unsupported_version(), uncounted_bytes: 0 }
         } else {
             return refused(read_at, format!("{} v{version} is not served", api.name));
         };
-        Started { api: Some(api), version, head: response_head, read_at, outcome }
+        Started { api: Some(api), version, head: response_head, read_at, outcome, uncounted_bytes }
     }
 
-    fn call(&mut self, api: &'static Api, version: i16, frame: Bytes) -> Outcome {
+    fn call(&mut self, api: &'static Api, version: i16, frame: Bytes) -> Admitted {
         match self.request(api, version, frame) {
-            Ok(request) => (api.handle)(request),
+            Ok(request) => admission::start(api, request, &self.decoded_requests),
             Err(malformed) => {
                 let text = format!("malformed {} v{version} request: {malformed}", api.name);
-                Outcome::Close(Disconnect(text))
+                Admitted { outcome: Outcome::Close(Disconnect(text)), uncounted_bytes: 0 }
             }
         }
     }
@@ -87,9 +93,6 @@ impl Dispatch {
         let flexible = api.is_flexible(version);
         let (client_id, body_at) = RequestHead::parse_rest(&frame, flexible)?;
         let client_id = self.client_id(client_id);
-        if let Body::Guarded(fields) = api.body {
-            guard::check(fields, version, flexible, &frame[body_at..])?;
-        }
         Ok(Request {
             version,
             client_id,
@@ -110,5 +113,6 @@ impl Dispatch {
 
 fn refused(read_at: Duration, why: String) -> Started {
     let head = ResponseHead { correlation_id: 0, tagged: false };
-    Started { api: None, version: -1, head, read_at, outcome: Outcome::Close(Disconnect(why)) }
+    let outcome = Outcome::Close(Disconnect(why));
+    Started { api: None, version: -1, head, read_at, outcome, uncounted_bytes: 0 }
 }

@@ -14,12 +14,13 @@
 //! allocated): frames that each hold a part and wait for the rest would wait for each other.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::env::BytePermit;
+use crate::env::{ByteBudget, BytePermit};
 
 /// Bytes of a connection's first read buffer.
 pub const READ_BYTES: usize = 16 * 1024;
@@ -215,6 +216,18 @@ impl FrameReader {
             self.capacity = 0;
             let memory = std::mem::take(&mut self.buffer);
             self.lend(memory);
+        }
+    }
+
+    /// Exchanges a large buffer that is all but empty for one of the smallest size, so that the next
+    /// large frame queues for its memory like those of other connections.
+    pub(super) fn shrink(&mut self, pool: &Arc<ByteBudget>) {
+        if self.capacity > READ_BYTES && self.buffer.len() <= READ_AHEAD_BYTES {
+            let mut permit = pool.empty_permit();
+            permit.resize(READ_BYTES);
+            let memory = self.move_to(READ_BYTES);
+            self.lend(memory);
+            self.permit = Some(permit);
         }
     }
 

@@ -23,6 +23,9 @@ impl RequestHead {
     /// Bytes on the wire.
     const LEN: usize = 8;
 
+    /// No header tag is defined. The limit keeps skipping them short, on an async thread.
+    const TAGS_MAX: usize = 1024;
+
     /// Reads the first bytes of a frame.
     pub fn parse(frame: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(frame, false);
@@ -35,7 +38,11 @@ impl RequestHead {
         let len = reader.text_len()?.unwrap_or(0);
         let client_id = reader.take(len)?;
         let mut tags = Reader::at(frame, reader.position(), flexible);
-        tags.skip_tags()?;
+        let count = tags.tag_count()?;
+        if count > Self::TAGS_MAX {
+            return Err(Malformed::TooManyElements { limit: Self::TAGS_MAX });
+        }
+        (0..count).try_for_each(|_| tags.skip_tag())?;
         Ok((client_id, tags.position()))
     }
 }

@@ -19,7 +19,7 @@ const BUFFERS_KEPT: Duration = Duration::from_secs(5);
 pub enum Standing {
     /// The next request.
     AtRest,
-    /// The rest of one.
+    /// The rest of one, or for the peer to read a response that holds memory.
     InFrame,
     /// Replies are to come: it is not idle.
     Owed,

@@ -63,7 +63,7 @@ enum Chunk {
 #[derive(Debug)]
 enum Cover {
     /// The permit that came with a long answer.
-    Own { _permit: AnswerPermit },
+    Own { _permit: Arc<AnswerPermit> },
     /// The connection, which looks at [`Outbox::uncovered_len`].
     Connection,
 }
@@ -85,11 +85,17 @@ impl Outbox {
         self.uncovered_len
     }
 
+    /// True if a response that the socket has not taken yet holds a permit.
+    pub fn holds_permit(&self) -> bool {
+        self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, Cover::Own { .. })))
+    }
+
     /// Appends a response: its length and header, then its body.
-    pub fn push(&mut self, head: &[u8], mut response: Response) {
+    pub fn push(&mut self, head: &[u8], response: Response) {
         self.len += head.len() + response.len();
         self.uncovered_len += head.len();
         self.small.extend_from_slice(head);
+        let permit = response.memory.map(Arc::new);
         for part in response.parts {
             match part {
                 ResponsePart::Inline(bytes) if bytes.len() <= COPIED_BYTES_MAX => {
@@ -97,8 +103,7 @@ impl Outbox {
                     self.small.extend_from_slice(&bytes);
                 }
                 ResponsePart::Inline(bytes) => {
-                    // A long answer is one run.
-                    let cover = match response.memory.take() {
+                    let cover = match permit.clone() {
                         Some(permit) => Cover::Own { _permit: permit },
                         None => {
                             self.uncovered_len += bytes.len();

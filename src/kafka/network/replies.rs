@@ -19,6 +19,8 @@ const WAITING_MAX: usize = 64;
 const LONG_POLLS_MAX: usize = 2;
 /// Most bytes of requests whose reply is still to come.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Most memory outside the budget that those requests may hold, but for one more request.
+const UNCOUNTED_BYTES_MAX: usize = 128 * 1024;
 /// Most bytes of replies that are ready and wait for an earlier one, but for one more reply.
 const READY_BYTES_MAX: usize = 64 * 1024;
 
@@ -30,6 +32,8 @@ pub struct Replies {
     effect: Option<(Request, Effect)>,
     /// Bytes of the requests in `waiting`.
     bytes: usize,
+    /// Memory that they hold outside the budget.
+    uncounted_bytes: usize,
     /// Requests in `waiting` that are long polls.
     long_polls: usize,
     /// Bytes of the replies in `waiting` that are ready.
@@ -44,6 +48,7 @@ struct Request {
     api: Option<&'static Api>,
     head: ResponseHead,
     bytes: usize,
+    uncounted_bytes: usize,
     /// For its duration.
     read_at: Duration,
 }
@@ -83,6 +88,7 @@ impl Replies {
             waiting: VecDeque::new(),
             effect: None,
             bytes: 0,
+            uncounted_bytes: 0,
             long_polls: 0,
             ready_bytes: 0,
             end: None,
@@ -96,6 +102,7 @@ impl Replies {
             && self.waiting.len() < WAITING_MAX
             && self.long_polls < LONG_POLLS_MAX
             && self.bytes < WAITING_BYTES_MAX
+            && self.uncounted_bytes < UNCOUNTED_BYTES_MAX
             && self.ready_bytes < READY_BYTES_MAX
     }
 
@@ -116,9 +123,9 @@ impl Replies {
 
     /// Takes what a handler returned for a request of `bytes`.
     pub fn push(&mut self, started: Started, bytes: usize, outbox: &mut Outbox) {
-        let Started { api, version, head, read_at, outcome } = started;
+        let Started { api, version, head, read_at, outcome, uncounted_bytes } = started;
         self.tally.read(api, version, bytes);
-        let request = Request { api, head, bytes, read_at };
+        let request = Request { api, head, bytes, uncounted_bytes, read_at };
         self.settle(request, outcome, outbox);
     }
 
@@ -147,6 +154,7 @@ impl Replies {
             let request = first.request;
             self.waiting.pop_front();
             self.bytes -= request.bytes;
+            self.uncounted_bytes -= request.uncounted_bytes;
             self.long_polls -= usize::from(request.is_long_poll());
             progress = Progress::Some;
             if let Err(disconnect) =
@@ -179,6 +187,7 @@ impl Replies {
 
     fn wait(&mut self, request: Request, reply: Reply) {
         self.bytes += request.bytes;
+        self.uncounted_bytes += request.uncounted_bytes;
         self.long_polls += usize::from(request.is_long_poll());
         self.waiting.push_back(Waiting { request, reply });
     }

@@ -93,10 +93,10 @@ pub fn poll_lend(
         // Nothing is looked up or read for a socket that takes nothing.
         ready!(stream.poll_write_ready(cx))?;
         let len = run.len.min(STEP_BYTES);
-        match run.file.cached(run.position, len)? {
-            Cached::All => {}
-            Cached::Part => return Poll::Ready(Ok(None)),
-            Cached::Unknown => return poll_copy(run, stream, cx),
+        match run.file.cached(run.position, len) {
+            Ok(Cached::All) => {}
+            Ok(Cached::Part) => return Poll::Ready(Ok(None)),
+            Ok(Cached::Unknown) | Err(_) => return poll_copy(run, stream, cx),
         }
         // The pages are lent, not copied: a third less work than a read and a write.
         let lend = || run.file.send_to(stream.as_fd(), run.position, len);
@@ -124,12 +124,11 @@ pub fn poll_copy(
     SCRATCH.with_borrow_mut(|scratch| {
         scratch.resize(STEP_BYTES, 0);
         let step = &mut scratch[..run.len.min(STEP_BYTES)];
-        let Some(read) = run.file.read_resident_at(step, run.position)? else {
+        // Some kernels return 0 for a non-blocking read anywhere in a file, and a seccomp filter may
+        // refuse the call. The blocking read decides whether the file has ended or failed.
+        let Ok(Some(read @ 1..)) = run.file.read_resident_at(step, run.position) else {
             return Poll::Ready(Ok(None));
         };
-        if read == 0 {
-            return Poll::Ready(Err(cut_short()));
-        }
         Pin::new(stream).poll_write(cx, &step[..read]).map_ok(Some)
     })
 }

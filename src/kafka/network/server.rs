@@ -184,6 +184,7 @@ impl Connections {
 
     fn log(&self, peer: SocketAddr, end: &End) {
         let cause = match end {
+            End::Io(error) if !is_network_error(error) => Cause::Io,
             End::Peer | End::Io(_) | End::Idle | End::Stopped => {
                 return tracing::debug!(%peer, "connection closed: {end}");
             }
@@ -192,7 +193,7 @@ impl Connections {
             End::Frame(FrameError::Http) => Cause::Http,
             End::Request(api, _) => Cause::Request(api.map_or(-1, |api| api.key)),
             End::Panic(_) => Cause::Panic,
-            End::Memory | End::Slow => Cause::Memory,
+            End::Memory | End::Slow | End::SlowReader => Cause::Memory,
         };
         self.complaints.closed(peer, cause, end);
     }
@@ -213,6 +214,22 @@ impl Connections {
             ended.await;
         }
     }
+}
+
+/// True if the peer or the network ended the connection, rather than a file that was being sent.
+fn is_network_error(error: &io::Error) -> bool {
+    use io::ErrorKind::*;
+    matches!(
+        error.kind(),
+        BrokenPipe
+            | ConnectionAborted
+            | ConnectionReset
+            | HostUnreachable
+            | NetworkDown
+            | NetworkUnreachable
+            | NotConnected
+            | TimedOut
+    )
 }
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {

@@ -40,6 +40,8 @@ const RECORDS: i16 = 107;
 const STORED: i16 = 108;
 const LARGE: i16 = 109;
 const PARKED: i16 = 110;
+const THREADS: i16 = 111;
+const COVERED: i16 = 112;
 
 const fn row(key: i16, handle: fn(Request) -> Outcome) -> Api {
     Api {
@@ -55,7 +57,7 @@ const fn row(key: i16, handle: fn(Request) -> Outcome) -> Api {
     }
 }
 
-static ROWS: [Api; 11] = [
+static ROWS: [Api; 13] = [
     row(READY, |request| Outcome::Ready(echo(&request.body))),
     row(LATER, |request| {
         let signal = started(&request.body);
@@ -87,7 +89,24 @@ static ROWS: [Api; 11] = [
         *parked = request.body;
         Outcome::Later(Box::pin(std::future::pending()))
     }),
+    row(THREADS, |_| {
+        let handled = thread_name();
+        Outcome::Later(Box::pin(async move {
+            tokio::task::yield_now().await;
+            Ok(echo(format!("{handled} {}", thread_name()).as_bytes()))
+        }))
+    }),
+    row(COVERED, |request| {
+        let memory = &request.broker.answer_memory;
+        let permit = memory.try_take(memory.limit_bytes()).expect("nobody has any yet");
+        let response = Response::from(BytesMut::zeroed(memory.limit_bytes()));
+        Outcome::Ready(response.covered_by(permit))
+    }),
 ];
+
+fn thread_name() -> String {
+    format!("{:?}", std::thread::current().id())
+}
 
 fn find(key: i16) -> Option<&'static Api> {
     ROWS.iter().find(|row| row.key == key)
@@ -483,7 +502,12 @@ impl File for Cold {
         let mut looks = self.looks.lock();
         *looks += 1;
         if looks.is_multiple_of(self.missing_each) {
-            return Ok(None);
+            // Not resident, in each of the ways in which systems say so.
+            return match *looks / self.missing_each % 3 {
+                0 => Ok(None),
+                1 => Ok(Some(0)),
+                _ => Err(io::ErrorKind::PermissionDenied.into()),
+            };
         }
         // A part of it is resident.
         let part = (buffer.len() / 2).max(1);
@@ -622,4 +646,62 @@ async fn an_idle_connection_gives_its_buffer_back_and_serves_on() {
     drop(budget.take(budget.limit_bytes() - before).await.expect("within the limit"));
     served.send(&[(READY, b"b")]).await;
     assert_eq!(served.answer().await, Some((0, b"b".to_vec())));
+}
+
+/// The runtime of this test has one async thread, the test's own.
+#[tokio::test]
+async fn a_large_request_is_handled_and_encoded_off_the_async_threads() {
+    let bench = Bench::start().await;
+    let mut served = bench.connect().await;
+    served.send(&[(THREADS, b"short"), (THREADS, &vec![7; 5 << 20])]).await;
+    for inline in [2, 0] {
+        let (_, threads) = served.answer().await.expect("a response");
+        let threads = String::from_utf8(threads).expect("text");
+        assert_eq!(threads.matches(&thread_name()).count(), inline, "{threads}");
+    }
+}
+
+/// Each of the busy connections would keep its buffer for as long as it is busy.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_frame_is_not_starved_by_a_steady_load_of_smaller_ones() {
+    let bench = Bench::start_with(small_budget()).await;
+    let body = vec![7; 300_000];
+    let mut busy = Vec::new();
+    for _ in 0..12 {
+        busy.push(bench.connect().await);
+    }
+    let mut round = async || {
+        for served in &mut busy {
+            served.send(&[(SILENT, &body), (READY, b"next")]).await;
+            assert_eq!(served.answer().await, Some((1, b"next".to_vec())));
+        }
+    };
+    round().await;
+    let load = async {
+        loop {
+            round().await;
+        }
+    };
+    let large = async {
+        let mut served = bench.connect().await;
+        served.send(&[(SILENT, &vec![7; LARGE_FRAME_BYTES]), (READY, b"large")]).await;
+        served.answer().await
+    };
+    tokio::select! {
+        answer = large => assert_eq!(answer, Some((1, b"large".to_vec()))),
+        () = load => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_that_is_not_read_is_given_up_when_others_need_its_memory() {
+    // Looked at each second.
+    let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..BrokerSettings::default() };
+    let bench = Bench::start_with(settings).await;
+    let mut silent = bench.connect().await;
+    silent.send(&[(COVERED, b"")]).await;
+    let memory = &bench.running.broker().answer_memory;
+    soon(|| memory.used_bytes() > 0).await;
+    assert!(memory.take(1 << 20).await.is_some());
+    assert!(matches!(silent.end().await, End::SlowReader));
 }

@@ -3,5 +3,6 @@
 mod reader;
 mod writer;
 
+pub(super) use reader::TEXT_BYTES_MAX;
 pub use reader::{Malformed, Reader};
 pub use writer::Writer;

@@ -1,0 +1,193 @@
+//! Admission of requests: the memory that decoding a request takes is counted before it is decoded.
+//!
+//! The guard measures a body without allocating. Its [`Footprint`] gives the memory of the decoded
+//! request, the handler's working state and the part of the response that grows with the request.
+//! That much is taken from the pool of decoded requests and held until the response is sent. A request
+//! that can never fit closes its connection, like one above `socket.request.max.bytes`: a response
+//! with an error for each of its elements is the very thing that does not fit.
+//!
+//! A large request is measured, decoded, handled and encoded on the blocking pool.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::api_table::{Api, Body};
+use super::guard::{self, Field, Footprint, Weights};
+use super::handler::{Disconnect, Outcome, Request, Response};
+use super::offload;
+use super::wire::Malformed;
+use crate::broker::{AnswerPermit, off_thread};
+use crate::env::{ByteBudget, BytePermit};
+
+/// A request that takes no more than this is not counted; a connection limits their sum.
+const UNCOUNTED_BYTES_MAX: usize = 32 * 1024;
+
+/// The most that a request may take on an async thread: some thousand elements, a few milliseconds.
+const INLINE_BYTES_MAX: usize = 2 << 20;
+
+/// The longest body that is handled on an async thread, whatever is in it.
+const INLINE_BODY_BYTES_MAX: usize = 4 << 20;
+
+/// Handlers compare or hash a name for each element under it; this many bytes of that are inline.
+const INLINE_NAME_BYTES_MAX: usize = 2 << 20;
+
+/// How long a request waits for memory before its connection is closed.
+const WAIT: Duration = Duration::from_secs(30);
+
+/// A request that was handed to its handler, or is on its way there.
+#[derive(Debug)]
+pub(super) struct Admitted {
+    pub(super) outcome: Outcome,
+    /// Memory that it holds outside the budget until it is answered.
+    pub(super) uncounted_bytes: usize,
+}
+
+/// Checks the body of `request`, takes memory for it from `pool` and calls its handler.
+pub(super) fn start(api: &'static Api, request: Request, pool: &Arc<ByteBudget>) -> Admitted {
+    let inline_max = INLINE_BYTES_MAX.min(pool.limit_bytes().max(UNCOUNTED_BYTES_MAX));
+    let outcome = match measure(api, &request, inline_max) {
+        Ok(footprint) if is_inline(&footprint, &request) => {
+            if footprint.bytes <= UNCOUNTED_BYTES_MAX {
+                return Admitted {
+                    outcome: (api.handle)(request),
+                    uncounted_bytes: footprint.bytes,
+                };
+            }
+            match pool.try_take(footprint.bytes) {
+                Some(permit) => holding(permit, (api.handle)(request)),
+                None => start_off_thread(api, request, Arc::clone(pool)),
+            }
+        }
+        Ok(_) | Err(Malformed::TooManyElements { .. }) => {
+            start_off_thread(api, request, Arc::clone(pool))
+        }
+        Err(error) => Outcome::Close(malformed(api, request.version, error)),
+    };
+    Admitted { outcome, uncounted_bytes: 0 }
+}
+
+fn is_inline(footprint: &Footprint, request: &Request) -> bool {
+    footprint.is_utf8
+        && request.body.len() <= INLINE_BODY_BYTES_MAX
+        && footprint.elements.saturating_mul(footprint.longest_text) <= INLINE_NAME_BYTES_MAX
+}
+
+/// The connection starts no other request until this one has been admitted and has had its effect.
+fn start_off_thread(api: &'static Api, request: Request, pool: Arc<ByteBudget>) -> Outcome {
+    Outcome::Serial(Box::pin(async move {
+        match admit(api, request, &pool).await {
+            Ok((request, footprint, permit)) => {
+                offload::handle(move || holding(permit, call(api, request, &footprint))).await
+            }
+            Err(disconnect) => Outcome::Close(disconnect),
+        }
+    }))
+}
+
+async fn admit(
+    api: &'static Api,
+    request: Request,
+    pool: &Arc<ByteBudget>,
+) -> Result<(Request, Footprint, BytePermit), Disconnect> {
+    let (version, limit) = (request.version, pool.limit_bytes());
+    let (measured, request) = off_thread(move || (measure(api, &request, limit), request)).await;
+    let footprint = measured.map_err(|error| match error {
+        Malformed::TooManyElements { .. } => too_large(api, version, limit),
+        error => malformed(api, version, error),
+    })?;
+    let bytes = footprint.bytes;
+    let Ok(permit) = timeout(WAIT, pool.take(bytes)).await else {
+        return Err(Disconnect(format!(
+            "{} v{version} request waited {WAIT:?} for {bytes} bytes of memory to be decoded in; \
+             raise highwater.memory.bytes if this repeats",
+            api.name
+        )));
+    };
+    Ok((request, footprint, permit.ok_or_else(|| too_large(api, version, limit))?))
+}
+
+/// Calls the handler. Strings that are not UTF-8 get replacement characters, as in Kafka.
+fn call(api: &'static Api, mut request: Request, footprint: &Footprint) -> Outcome {
+    if !footprint.is_utf8 {
+        let (version, flexible) = (request.version, api.is_flexible(request.version));
+        match guard::with_valid_text(layout(api), version, flexible, &request.body) {
+            Ok(body) => request.body = body,
+            Err(error) => return Outcome::Close(malformed(api, version, error)),
+        }
+    }
+    (api.handle)(request)
+}
+
+/// Keeps `permit` until the response is built, and as much of it as that needs until it is sent.
+pub(super) fn holding(permit: BytePermit, outcome: Outcome) -> Outcome {
+    match outcome {
+        Outcome::Ready(response) => Outcome::Ready(covered(permit, response)),
+        Outcome::Later(pending) => {
+            Outcome::Later(Box::pin(async move { Ok(covered(permit, pending.await?)) }))
+        }
+        Outcome::Serial(effect) => {
+            Outcome::Serial(Box::pin(async move { holding(permit, effect.await) }))
+        }
+        Outcome::NoReply | Outcome::Close(_) => outcome,
+    }
+}
+
+fn covered(permit: BytePermit, response: Response) -> Response {
+    if response.memory.is_some() { response } else { response.covered_by(AnswerPermit::of(permit)) }
+}
+
+fn measure(api: &Api, request: &Request, bytes_max: usize) -> Result<Footprint, Malformed> {
+    let (version, flexible) = (request.version, api.is_flexible(request.version));
+    guard::measure(layout(api), version, flexible, &request.body, weights(api), bytes_max)
+}
+
+fn layout(api: &Api) -> &'static [Field] {
+    match api.body {
+        Body::Guarded(fields) => fields,
+        Body::OwnReader => guard::PRODUCE,
+    }
+}
+
+/// Memory per part of a request. `tests/wire/request_memory.rs` holds every API to these figures.
+fn weights(api: &Api) -> Weights {
+    const FETCH: i16 = 1;
+    const OFFSET_COMMIT: i16 = 8;
+    const OFFSET_FETCH: i16 = 9;
+    const TXN_OFFSET_COMMIT: i16 = 28;
+    const ALTER_PARTITION_REASSIGNMENTS: i16 = 45;
+    const ELECT_LEADERS: i16 = 43;
+    const DELETE_GROUPS: i16 = 42;
+    const DESCRIBE_PRODUCERS: i16 = 61;
+    const LIST_TRANSACTIONS: i16 = 66;
+    let usual = Weights { element: 512, number: 512, text_byte: 8 };
+    match api.key {
+        // Partition numbers stay numbers; the rows of the response are admitted group by group.
+        OFFSET_FETCH => Weights { number: 16, ..usual },
+        FETCH => Weights { element: 1024, ..usual },
+        // Each partition may get a message that quotes the topic name.
+        ELECT_LEADERS | ALTER_PARTITION_REASSIGNMENTS | DESCRIBE_PRODUCERS => {
+            Weights { element: 1024, number: 1024, ..usual }
+        }
+        // Each group is a command that waits in a coordinator's queue.
+        DELETE_GROUPS => Weights { element: 2048, ..usual },
+        // The pattern is compiled.
+        LIST_TRANSACTIONS => Weights { text_byte: 256, ..usual },
+        // Metadata is copied once; the coordinator admits the records that it makes of it.
+        OFFSET_COMMIT | TXN_OFFSET_COMMIT => Weights { text_byte: 2, ..usual },
+        _ => usual,
+    }
+}
+
+fn malformed(api: &Api, version: i16, error: Malformed) -> Disconnect {
+    Disconnect(format!("malformed {} v{version} request: {error}", api.name))
+}
+
+fn too_large(api: &Api, version: i16, limit: usize) -> Disconnect {
+    Disconnect(format!(
+        "{} v{version} request has too many elements: decoding it needs more than the {limit} \
+         bytes that one request may use; send smaller requests or raise highwater.memory.bytes",
+        api.name
+    ))
+}
