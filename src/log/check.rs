@@ -17,6 +17,7 @@ mod tests;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::batch::{
     BatchHeader, HEADER_LEN, MAGIC_V2, compute_crc, set_offset_and_epoch, set_timestamps,
@@ -24,7 +25,7 @@ use super::batch::{
 };
 use super::compress::{Compression, DecompressError};
 use super::joins::JoinGuard;
-use super::reader::{ReadRecordError, RecordReader};
+use super::reader::{ReadRecordError, RecordReader, STORED_BYTES_MAX};
 use super::scan::{Framing, FramingError, frame};
 use crate::config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
 use crate::env::{ByteBudget, NotCovered};
@@ -33,11 +34,13 @@ use crate::types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 use records::{Walk, walk};
 use rewrite::rewrite;
 
-/// A batch may decompress to this many times `max.message.bytes`, and in any case to [`DECOMPRESSED_BYTES_MIN`].
-const DECOMPRESSION_RATIO_MAX: usize = 128;
+/// The cleaner holds the records of a batch in memory, so in a compacted topic a batch may
+/// decompress to only this many times `max.message.bytes`, or to [`COMPACTED_BYTES_MIN`] if that is
+/// more. Elsewhere records pass through a window, and the bound is [`STORED_BYTES_MAX`].
+const COMPACTED_RATIO_MAX: usize = 128;
 
-/// See [`DECOMPRESSION_RATIO_MAX`].
-const DECOMPRESSED_BYTES_MIN: usize = 16 << 20;
+/// See [`COMPACTED_RATIO_MAX`].
+const COMPACTED_BYTES_MIN: usize = 256 << 20;
 
 /// `max.decompressed.message.bytes` unless set: no limit beyond the array that Kafka can allocate.
 const RECORD_BYTES_UNLIMITED: i32 = i32::MAX - 8;
@@ -77,7 +80,6 @@ pub struct BatchRules {
 impl BatchRules {
     /// The rules of a topic.
     pub fn of(settings: &TopicSettings) -> Self {
-        let message_bytes_max = usize::try_from(settings.max_message_bytes).unwrap_or(0);
         Self {
             max_message_bytes: settings.max_message_bytes,
             segment_bytes: settings.segment_bytes,
@@ -87,9 +89,10 @@ impl BatchRules {
             timestamp_after_max_ms: settings.message_timestamp_after_max_ms,
             compression: settings.compression_type,
             compression_level: compression_level(settings),
-            decompressed_bytes_max: message_bytes_max
-                .saturating_mul(DECOMPRESSION_RATIO_MAX)
-                .max(DECOMPRESSED_BYTES_MIN),
+            decompressed_bytes_max: match settings.cleanup_policy.compact {
+                true => compacted_bytes_max(settings),
+                false => STORED_BYTES_MAX,
+            },
             max_decompressed_message_bytes: settings.max_decompressed_message_bytes,
             validation: Validation::Strict,
             zstd_allowed: true,
@@ -141,6 +144,14 @@ impl BatchRules {
             TargetCodec::Producer | TargetCodec::Fixed(_) => None,
         }
     }
+}
+
+/// Most bytes that a batch of a compacted topic may decompress to.
+pub(super) fn compacted_bytes_max(settings: &TopicSettings) -> usize {
+    let message_bytes_max = usize::try_from(settings.max_message_bytes).unwrap_or(0);
+    message_bytes_max
+        .saturating_mul(COMPACTED_RATIO_MAX)
+        .clamp(COMPACTED_BYTES_MIN, STORED_BYTES_MAX)
 }
 
 fn compression_level(settings: &TopicSettings) -> i32 {
@@ -262,7 +273,16 @@ pub enum BatchRejection {
     NoMemory,
 }
 
+/// Ends the message of a refusal by a limit that Kafka does not have. The variants of
+/// [`BatchRejection`] are released, so the text carries the distinction.
+const OWN_LIMIT: &str = "; this limit is independent of max.message.bytes: send smaller batches";
+
 impl BatchRejection {
+    /// True if Kafka would have taken the batch, so that client and operator must be told why not.
+    pub(crate) fn is_own_limit(&self) -> bool {
+        matches!(self, Self::TooLarge(message) if message.ends_with(OWN_LIMIT))
+    }
+
     fn invalid(reason: impl Into<String>) -> Self {
         Self::InvalidRecord { reason: reason.into(), records: Vec::new() }
     }
@@ -272,7 +292,10 @@ impl From<ReadRecordError> for BatchRejection {
     fn from(error: ReadRecordError) -> Self {
         match error {
             ReadRecordError::Memory(NotCovered::Now) => Self::NoMemory,
-            ReadRecordError::Memory(NotCovered::Ever { .. }) => Self::TooLarge(error.to_string()),
+            ReadRecordError::Memory(NotCovered::Ever { .. })
+            | ReadRecordError::Decompress(DecompressError::TooLarge { .. }) => {
+                Self::TooLarge(format!("{error}{OWN_LIMIT}"))
+            }
             // A right checksum means that the client sent it so: to send it again would not help, as CORRUPT_MESSAGE suggests.
             ReadRecordError::Damage(_)
             | ReadRecordError::Codec(_)
@@ -293,6 +316,18 @@ pub fn check_batch<'a>(
     let header = check_envelope(records, rules)?;
     let walked = inspect(&header, records, rules, now, rules.decompressed_bytes_max);
     finish(records, header, walked, rules, now)
+        .inspect_err(|rejection| warn_of_own_limit(rejection, now))
+}
+
+/// Logs at most once in ten seconds, since any client can cause it.
+fn warn_of_own_limit(rejection: &BatchRejection, now: Timestamp) {
+    static WARNED_AT_MS: AtomicI64 = AtomicI64::new(0);
+    let due = |last: i64| (last.abs_diff(now.get()) >= 10_000).then_some(now.get());
+    if rejection.is_own_limit()
+        && WARNED_AT_MS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+    {
+        tracing::warn!(reason = %rejection, "refusing a batch with MESSAGE_TOO_LARGE");
+    }
 }
 
 /// As [`check_batch`], for a thread that must not work long: `None` where the batch is large and compressed, decompresses to

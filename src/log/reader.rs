@@ -53,7 +53,7 @@ pub enum ReadRecordError {
         limit: usize,
     },
     /// The budget has no room for what is held of them.
-    #[error("the batch is not unpacked: {0}")]
+    #[error("cannot decompress or recompress the batch: {0}")]
     Memory(#[from] NotCovered),
 }
 

@@ -336,6 +336,7 @@ fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
     match error {
         ProduceError::Transaction(_) => is_translated,
         ProduceError::SeveralProducers => true,
+        ProduceError::Rejected(rejection) if rejection.is_own_limit() => true,
         _ => !record_errors(error).is_empty(),
     }
 }

@@ -412,12 +412,25 @@ fn a_decompression_bomb_is_refused() {
     builder.append(NOW, None, Some(&vec![0; 30_000_000]));
     let bomb = builder.build().unwrap();
     assert!(bomb.len() < 10_000);
-    assert!(check(&bomb).is_ok(), "within 128 times max.message.bytes");
+    assert!(check(&bomb).is_ok(), "as in Kafka");
     let rules = BatchRules { decompressed_bytes_max: 20_000_000, ..rules() };
     assert_refused(
         check_batch(&bomb, &rules, NOW),
-        "INVALID_RECORD: the records decompress to more than 20000000 bytes",
+        "MESSAGE_TOO_LARGE: the records decompress to more than 20000000 bytes",
     );
+}
+
+#[test]
+fn a_highly_compressible_batch_is_accepted_within_a_small_budget() {
+    let mut builder = BatchBuilder::new(template(Codec::Zstd));
+    (0..40).for_each(|_| builder.append(NOW, None, Some(&vec![b'0'; 500_000])));
+    let batch = builder.build().unwrap();
+    let settings = TopicSettings { max_message_bytes: 100_000, ..TopicSettings::default() };
+    let rules = BatchRules { memory: Some(ByteBudget::new(8 << 20)), ..BatchRules::of(&settings) };
+    assert!(check_batch(&batch, &rules, NOW).is_ok());
+    assert!(rules.decompressed_bytes_max > 150_000_000, "Kafka takes that at its defaults");
+    let bounded = BatchRules { decompressed_bytes_max: 1 << 20, ..rules };
+    assert!(check_batch(&batch, &bounded, NOW).unwrap_err().is_own_limit());
 }
 
 #[test]
@@ -517,7 +530,7 @@ fn what_decompressing_holds_counts_against_the_budget_in_every_codec() {
         let small = BatchRules { memory: Some(ByteBudget::new(2 << 20)), ..rules() };
         assert_refused(
             check_batch(&large, &small, NOW),
-            "MESSAGE_TOO_LARGE: the batch is not unpacked",
+            "MESSAGE_TOO_LARGE: cannot decompress or recompress the batch",
         );
 
         let budget = ByteBudget::new(32 << 20);
@@ -547,7 +560,7 @@ fn memory_that_a_codec_takes_for_many_small_records_counts_too() {
         assert!(check(&batch).is_ok());
         assert_refused(
             check_batch(&batch, &small, NOW),
-            "MESSAGE_TOO_LARGE: the batch is not unpacked",
+            "MESSAGE_TOO_LARGE: cannot decompress or recompress the batch",
         );
     }
 }

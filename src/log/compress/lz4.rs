@@ -1,8 +1,8 @@
 //! The LZ4 frame as Kafka reads it (`Lz4BlockInputStream`): independent blocks, checksums of header and blocks checked, the
-//! checksum of the content skipped, anything behind the end mark ignored.
+//! checksum of the content required where announced but not checked, anything behind it ignored.
 //!
 //! Magic u32, flags u8, block size u8, [content size u64], header checksum u8; then blocks of length u32 (top bit: stored),
-//! bytes, [checksum u32], until a length of 0. All little-endian.
+//! bytes, [checksum u32], until a length of 0; [content checksum u32]. All little-endian.
 
 use std::io::{self, Write as _};
 
@@ -40,6 +40,7 @@ pub(super) struct Stream<'a> {
     input: Cursor<'a>,
     block_len_max: usize,
     block_checksums: bool,
+    content_checksum: bool,
     ended: bool,
 }
 
@@ -59,7 +60,13 @@ impl<'a> Stream<'a> {
         let header_len = input.len() - cursor.rest().len();
         let [stored] = cursor.array().map_err(|_| corrupt("the header is cut"))?;
         check_header(&input[..header_len], stored, checksum)?;
-        Ok(Self { input: cursor, block_len_max, block_checksums: flags & 0x10 != 0, ended: false })
+        Ok(Self {
+            input: cursor,
+            block_len_max,
+            block_checksums: flags & 0x10 != 0,
+            content_checksum: flags & 0x04 != 0,
+            ended: false,
+        })
     }
 
     pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
@@ -83,6 +90,9 @@ impl<'a> Stream<'a> {
             u32::from_le_bytes(self.input.array().map_err(|_| corrupt("the stream is cut"))?);
         let len = (prefix & !STORED) as usize;
         if len == 0 {
+            if self.content_checksum {
+                self.input.take(4).map_err(|_| corrupt("the content checksum is missing"))?;
+            }
             self.ended = true;
             return Ok(());
         }

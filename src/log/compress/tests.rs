@@ -156,3 +156,16 @@ fn a_stream_that_was_cut_leaves_nothing_to_the_next_one_of_its_thread() {
         assert_eq!(read(&packed).as_ref(), Ok(&plain), "behind one of {len} bytes");
     }
 }
+
+#[test]
+fn frames_that_the_java_client_cannot_read_are_refused() {
+    let read = |codec, bytes: &[u8]| Decompressor::new(codec, bytes)?.read_all(1 << 20);
+    let lz4 = b"\x04\x22\x4d\x18\x64\x40\xa7\x02\0\0\x80hi\0\0\0\0\x01\0\0\0";
+    assert_eq!(read(Codec::Lz4, lz4), Ok(b"hi".to_vec()));
+    assert!(read(Codec::Lz4, &lz4[..lz4.len() - 4]).is_err(), "the content checksum is missing");
+    let current = b"\x28\xb5\x2f\xfd\0\x38\x11\0\0hi";
+    let version_0_7 = b"\x27\xb5\x2f\xfd\0\x38\x40\0\x02hi\xc0\0\0";
+    assert_eq!(read(Codec::Zstd, &current.repeat(2)), Ok(b"hihi".to_vec()));
+    assert!(read(Codec::Zstd, version_0_7).is_err());
+    assert!(read(Codec::Zstd, &[&current[..], version_0_7].concat()).is_err());
+}

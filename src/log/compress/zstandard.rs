@@ -4,6 +4,7 @@
 //! untouched, so that only what is really decompressed costs memory.
 
 use std::cell::Cell;
+use std::ops::RangeInclusive;
 
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
@@ -13,6 +14,10 @@ use crate::config::Codec;
 /// A decoder that has grown beyond this for a window is not kept.
 const DECODER_KEPT_BYTES_MAX: usize = 256 * 1024;
 
+/// The magic numbers of frames from before zstd 0.8. The library can read them, Kafka's clients
+/// cannot.
+const LEGACY_MAGIC: RangeInclusive<u32> = 0xFD2F_B51E..=0xFD2F_B527;
+
 thread_local! {
     /// The last decoder of this thread: a new one asks the processor what it can do, which a virtual machine answers slowly.
     static DECODER: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
@@ -20,6 +25,7 @@ thread_local! {
 
 pub(super) struct Stream<'a> {
     input: &'a [u8],
+    input_len: usize,
     /// `None` only while being dropped.
     state: Option<DCtx<'static>>,
     /// Came out so far.
@@ -34,7 +40,7 @@ impl<'a> Stream<'a> {
             .take()
             .or_else(DCtx::try_create)
             .ok_or_else(|| corrupt("there is no memory for a decoder"))?;
-        Ok(Self { input, state: Some(state), written: 0, whole: false })
+        Ok(Self { input, input_len: input.len(), state: Some(state), written: 0, whole: false })
     }
 
     /// What the library has filled of its window once `more` bytes have come out.
@@ -45,6 +51,9 @@ impl<'a> Stream<'a> {
     pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
         let state = self.state.as_mut().expect("taken only in drop");
         while !(self.whole && self.input.is_empty()) {
+            if (self.whole || self.input.len() == self.input_len) && is_legacy_frame(self.input) {
+                return Err(corrupt("frames from before zstd 0.8 are not supported"));
+            }
             reserve_piece(to);
             let start = to.len();
             let mut input = InBuffer::around(self.input);
@@ -76,6 +85,10 @@ impl Drop for Stream<'_> {
             DECODER.set(Some(state));
         }
     }
+}
+
+fn is_legacy_frame(frame: &[u8]) -> bool {
+    frame.first_chunk().is_some_and(|magic| LEGACY_MAGIC.contains(&u32::from_le_bytes(*magic)))
 }
 
 fn corrupt(reason: &str) -> DecompressError {
