@@ -45,6 +45,7 @@ log.retention.check.interval.ms=3000
 auto.create.topics.enable=false
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
+highwater.allow.unenforced.acls=true
 """
 """One file for both: it is Kafka's."""
 
