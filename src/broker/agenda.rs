@@ -45,6 +45,8 @@ pub enum Job {
     Retention,
     /// A pass over the open partitions: idle producers, files that readers left open. Only the last one that was planned counts.
     Expiry(u64),
+    /// Producer state is near its memory limit.
+    EvictProducers,
 }
 
 /// Jobs by the time they are due.

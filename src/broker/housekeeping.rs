@@ -117,6 +117,7 @@ impl Broker {
                 self.apply_retention();
                 self.agenda.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
             }
+            Job::EvictProducers => self.evict_producers(),
             Job::Expiry(number) => {
                 if number == self.last_expiry.load(Ordering::Relaxed) {
                     self.expire();

@@ -31,6 +31,7 @@ mod open;
 mod open_logs;
 mod partition;
 mod produce;
+mod producer_eviction;
 mod producer_ids;
 mod recovering;
 mod recovery_progress;

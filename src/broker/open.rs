@@ -131,6 +131,7 @@ impl Broker {
             .directories()
             .iter()
             .for_each(|directory| self.purge_checkpoints(directory));
+        self.watch_producer_memory();
         self.start_housekeeping();
         self.start_recovery();
         self.load_shards_of::<Groups>();

@@ -159,6 +159,11 @@ impl PartitionRegistry {
         self.tail_pool.trim();
     }
 
+    /// The memory of the producer state of all logs.
+    pub(super) fn producer_memory(&self) -> &Arc<crate::log::ProducerMemory> {
+        self.tail_pool.producer_memory()
+    }
+
     /// Finds a partition of a topic that the caller found in an image. One that this node does not
     /// lead is [`Lookup::Closed`] and cannot be opened.
     pub fn find(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {

@@ -19,6 +19,7 @@ pub(super) fn text(broker: &Broker, coordinated: &Coordinated) -> String {
     broker.metrics.expose(&mut out);
     memory(&mut out, broker);
     memory_pools(&mut out, &broker.budget);
+    producer_state(&mut out, broker);
     let open = broker.partitions.open_partitions().len();
     single(&mut out, "highwater_partitions_open", "Partitions whose log is open.", open);
     topics::expose(&mut out, broker);
@@ -67,6 +68,25 @@ fn memory_pools(out: &mut String, budget: &ByteBudget) {
     per_pool("highwater_memory_pool_used_bytes", "Bytes in use, by pool.", ByteBudget::used_bytes);
     per_pool("highwater_memory_pool_limit_bytes", "Limit of each pool.", ByteBudget::limit_bytes);
     per_pool("highwater_memory_pool_waiters", "Requests waiting for memory.", ByteBudget::waiters);
+}
+
+/// What the memory limit of producer state has cost.
+fn producer_state(out: &mut String, broker: &Broker) {
+    let mut counter = |name: &str, help: &str, value: u64| {
+        header(out, name, "counter", help);
+        out.push_str(&format!("{name} {value}\n"));
+    };
+    let memory = broker.producer_memory();
+    counter(
+        "highwater_producers_evicted_total",
+        "Idle producers that a partition forgot before their expiry, for lack of memory.",
+        memory.evicted.get(),
+    );
+    counter(
+        "highwater_producer_batches_refused_total",
+        "Batches refused with a retriable error because producer state was at its memory limit.",
+        memory.refused.get(),
+    );
 }
 
 /// A gauge without labels.

@@ -1,32 +1,30 @@
 //! Aborted transactions of a log, from the `.txnindex` files of its segments, or from what stands in for them (`unindexed`).
 //!
-//! A log may have very many, so a question reads no more of the files than it must: where it begins is searched, and it ends
-//! where nothing that matters was still open.
+//! A log may have very many, so a query reads only the blocks that can concern its range
+//! (`aborted_blocks`), and stops at the segment where nothing that matters was still open.
 
 use std::io;
+use std::ops::Range;
+use std::sync::Arc;
 
+use super::aborted_blocks::Block;
+use super::aborted_state::Trust;
 use super::access::Access;
+use super::batch::crc32c;
+use super::findings::is_damage;
 use super::format::aborted_index::{self, AbortedEntry, ENTRY_LEN};
-use super::index::partition_point;
 use super::segment::{FileKind, Segment};
 use super::view::{AbortedTransaction, LogView};
 use crate::env::File;
 use crate::types::Offset;
 
-/// Entries that are read at a time.
-const BLOCK_ENTRIES: usize = 120;
-
 impl LogView {
-    /// Aborted transactions that overlap `from..to`, in the order of their markers. Blocks on the disk only where a segment that
-    /// matters may have any. Of an index that was lost nothing is listed for a range without a transactional batch.
+    /// Aborted transactions that overlap `from..to`, in the order of their markers. Blocks on the
+    /// disk only where a segment that matters may have any. For a range without a transactional
+    /// batch no index is verified, and nothing is listed of one that was lost.
     pub fn aborted_between(&self, from: Offset, to: Offset) -> io::Result<Vec<AbortedTransaction>> {
-        let is_in_doubt = self.with_aborted(from).any(|(_, segment)| segment.unindexed().is_some());
-        let needs_search = is_in_doubt && self.has_transactional(from, to)?;
-        let segments = self
-            .with_aborted(from)
-            .filter(|(_, segment)| needs_search || segment.unindexed().is_none());
-        let entries = self.entries_of(segments, from, to)?.into_iter();
-        let found = entries.map(|entry| AbortedTransaction {
+        let query = Query { range: from..to, has_transactional: None, found: Vec::new() };
+        let found = self.run(query)?.into_iter().map(|entry| AbortedTransaction {
             producer_id: entry.producer_id,
             first_offset: entry.first_offset,
         });
@@ -55,7 +53,7 @@ impl LogView {
         from: Offset,
         to: Offset,
     ) -> io::Result<Vec<AbortedEntry>> {
-        self.entries_of(self.with_aborted(from), from, to)
+        self.run(Query { range: from..to, has_transactional: Some(true), found: Vec::new() })
     }
 
     fn with_aborted(&self, from: Offset) -> impl Iterator<Item = (usize, &Segment)> {
@@ -63,130 +61,138 @@ impl LogView {
     }
 
     /// In the order of their markers (Kafka's `TransactionIndex.collectAbortedTxns`).
-    fn entries_of<'v>(
-        &self,
-        segments: impl Iterator<Item = (usize, &'v Segment)>,
-        from: Offset,
-        to: Offset,
-    ) -> io::Result<Vec<AbortedEntry>> {
-        let mut overlap = Overlap { from, to, found: Vec::new() };
-        for (number, segment) in segments {
-            let is_complete = match self.searched(number)? {
-                Some(searched) => overlap.take(&searched.aborted) || searched.stable_to >= to,
-                None => overlap.take_from_file(segment)?,
-            };
-            if is_complete {
+    fn run(&self, mut query: Query) -> io::Result<Vec<AbortedEntry>> {
+        for (number, _) in self.with_aborted(query.range.start) {
+            if self.collect(number, &mut query)? >= Some(query.range.end) {
                 break;
             }
         }
-        Ok(overlap.found)
+        Ok(query.found)
+    }
+
+    /// Adds the entries of segment `number`. Returns an offset below which no transaction of the
+    /// range ends in a later segment, if one is known.
+    fn collect(&self, number: usize, query: &mut Query) -> io::Result<Option<Offset>> {
+        let segment = &self.segments[number];
+        if segment.unverified_for(query.range.start).is_some() && query.is_worth_a_scan(self)? {
+            self.verify_aborted(number, query.range.start)?;
+        }
+        let found_before = query.found.len();
+        match query.collect_from_file(segment) {
+            Ok(Some(stable_to)) => return Ok(Some(stable_to)),
+            Ok(None) => {}
+            Err(error) if is_damage(&error) => {
+                // Fails if the whole segment is gone, in which case the index is not to blame.
+                segment.files.open_once(FileKind::Log)?;
+                segment.distrust_transaction_index("the index has changed while the log was open");
+                query.found.truncate(found_before);
+            }
+            Err(error) => return Err(error),
+        }
+        if !query.is_worth_a_scan(self)? {
+            return Ok(None);
+        }
+        let Some(searched) = self.searched(number)? else { return Ok(None) };
+        query.found.extend(searched.overlapping(&query.range)?);
+        Ok(Some(searched.stable_to))
     }
 
     /// An offset above all in the `len` bytes from the batch of `from` on.
     fn reach(&self, from: Offset, len: usize) -> io::Result<Offset> {
-        let mut number = self.segments.number_of(from);
-        while let Some(segment) = self.segments.get(number) {
-            let next_base = self.segments.get(number + 1).map_or(self.log_end, |next| next.base);
-            if let Some(first) = segment.find(from, self.len_of(number), Access::Blocking)? {
-                let position = first.position + len as u64;
-                let open = || segment.files.open(FileKind::OffsetIndex);
-                return Ok(segment.index.offset_at(position, open)?.unwrap_or(next_base));
+        for (number, segment) in self.segments.holding(from) {
+            // Compaction may have left nothing at or above `from` in a segment.
+            if let Some(first) = self.locate(number, from, Access::Blocking)?.transpose()? {
+                let above =
+                    segment.offset_above(first.position + len as u64, self.len_of(number))?;
+                return Ok(above.unwrap_or(self.end_of(number)));
             }
-            // Compaction may have left nothing at or above `from` in this one.
-            number += 1;
         }
         Ok(self.log_end)
     }
 }
 
-/// Collects the entries that overlap `from..to`.
-struct Overlap {
-    from: Offset,
-    to: Offset,
+/// Collects the entries that overlap a range.
+struct Query {
+    range: Range<Offset>,
+    has_transactional: Option<bool>,
     found: Vec<AbortedEntry>,
 }
 
-impl Overlap {
-    /// True once no later marker can concern the range: nothing that began below its end was still open.
-    fn take(&mut self, entries: &[AbortedEntry]) -> bool {
-        for entry in &entries[entries.partition_point(|entry| entry.last_offset < self.from)..] {
-            if entry.first_offset < self.to {
-                self.found.push(*entry);
-            }
-            if entry.last_stable_offset >= self.to {
-                return true;
-            }
+impl Query {
+    /// Segments are scanned only for a range that holds a transactional batch.
+    fn is_worth_a_scan(&mut self, view: &LogView) -> io::Result<bool> {
+        if self.has_transactional.is_none() {
+            self.has_transactional =
+                Some(view.has_transactional(self.range.start, self.range.end)?);
         }
-        false
+        Ok(self.has_transactional == Some(true))
     }
 
-    fn take_from_file(&mut self, segment: &Segment) -> io::Result<bool> {
-        let mut reader = EntryReader::open(segment, self.from)?;
-        while let Some(entries) = reader.next_block()? {
-            if self.take(&entries) {
-                return Ok(true);
+    /// As [`LogView::collect`]; `None` if the segment has no usable file.
+    fn collect_from_file(&mut self, segment: &Segment) -> io::Result<Option<Offset>> {
+        let state = segment.aborts.state();
+        let stable_to = match state.trust {
+            Trust::Preexisting(verified) if self.range.start < verified.end => verified.stable_to,
+            Trust::Written | Trust::Preexisting(_) => {
+                state.blocks.last_stable_offset().unwrap_or(Offset::NONE)
             }
+            Trust::Unusable { .. } => return Ok(None),
+        };
+        drop(state);
+        let mut entries = FileEntries::overlapping(segment, self.range.clone());
+        while let Some(entry) = entries.next()? {
+            self.found.push(entry);
         }
-        Ok(false)
+        Ok(Some(stable_to))
     }
+}
+
+/// True if the transaction has a batch or its marker in `range`, or begins before and ends after it.
+pub(super) fn overlaps(entry: &AbortedEntry, range: &Range<Offset>) -> bool {
+    entry.last_offset >= range.start && entry.first_offset < range.end
 }
 
 /// All entries of a segment's transaction index, which must be there. Blocks.
 pub(super) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
-    let mut all = Vec::new();
-    let mut reader = EntryReader::open(segment, segment.base)?;
-    while let Some(entries) = reader.next_block()? {
-        all.extend(entries);
-    }
-    Ok(all)
+    let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
+    aborted_index::decode(&bytes, segment.base).map_err(invalid)
 }
 
-/// Reads the entries of a segment whose markers are at or above an offset.
-struct EntryReader<'a> {
+/// Reads the entries of a segment's file that overlap a range, a block at a time.
+pub(super) struct FileEntries<'a> {
     segment: &'a Segment,
-    file: std::sync::Arc<dyn File>,
-    next: usize,
-    count: usize,
-    last: Option<Offset>,
+    range: Range<Offset>,
+    file: Option<Arc<dyn File>>,
+    blocks: std::vec::IntoIter<Block>,
+    entries: std::vec::IntoIter<AbortedEntry>,
 }
 
-impl<'a> EntryReader<'a> {
-    fn open(segment: &'a Segment, from: Offset) -> io::Result<Self> {
-        let file = segment.files.open(FileKind::TransactionIndex)?;
-        let len = usize::try_from(file.len()?).unwrap_or(usize::MAX);
-        if !len.is_multiple_of(ENTRY_LEN) {
-            return Err(invalid(aborted_index::AbortedIndexDamage::Length(len)));
-        }
-        let mut reader = Self { segment, file, next: 0, count: len / ENTRY_LEN, last: None };
-        reader.next =
-            partition_point(reader.count, |at| Ok(reader.read(at, 1)?[0].last_offset < from))?;
-        Ok(reader)
+impl<'a> FileEntries<'a> {
+    pub(super) fn overlapping(segment: &'a Segment, range: Range<Offset>) -> Self {
+        let blocks = segment.aborts.state().blocks.overlapping(&range).into_iter();
+        Self { segment, range, file: None, blocks, entries: Vec::new().into_iter() }
     }
 
-    fn next_block(&mut self) -> io::Result<Option<Vec<AbortedEntry>>> {
-        let entries = BLOCK_ENTRIES.min(self.count - self.next);
-        if entries == 0 {
-            return Ok(None);
+    /// The next entry, in the order of the markers. Blocks.
+    pub(super) fn next(&mut self) -> io::Result<Option<AbortedEntry>> {
+        loop {
+            if let Some(entry) = self.entries.find(|entry| overlaps(entry, &self.range)) {
+                return Ok(Some(entry));
+            }
+            let Some(block) = self.blocks.next() else { return Ok(None) };
+            self.entries = self.read(&block)?.into_iter();
         }
-        let block = self.read(self.next, entries)?;
-        let before = self.last.replace(block[entries - 1].last_offset);
-        if let Some(before) = before.filter(|before| block[0].last_offset <= *before) {
-            let (at, last_offset) = (self.next, block[0].last_offset);
-            return Err(invalid(aborted_index::AbortedIndexDamage::Order {
-                at,
-                last_offset,
-                before,
-            }));
-        }
-        self.next += entries;
-        Ok(Some(block))
     }
 
-    /// So many entries from number `at` on.
-    fn read(&self, at: usize, entries: usize) -> io::Result<Vec<AbortedEntry>> {
-        let mut bytes = vec![0; entries * ENTRY_LEN];
-        if self.file.read_at(&mut bytes, (at * ENTRY_LEN) as u64)? < bytes.len() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+    fn read(&mut self, block: &Block) -> io::Result<Vec<AbortedEntry>> {
+        let file = match &self.file {
+            Some(file) => file,
+            None => self.file.insert(self.segment.files.open(FileKind::TransactionIndex)?),
+        };
+        let mut bytes = vec![0; block.entries().len() * ENTRY_LEN];
+        let len = file.read_at(&mut bytes, (block.entries().start * ENTRY_LEN) as u64)?;
+        if len < bytes.len() || crc32c(&bytes) != block.checksum {
+            return Err(io::ErrorKind::InvalidData.into());
         }
         aborted_index::decode(&bytes, self.segment.base).map_err(invalid)
     }

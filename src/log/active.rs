@@ -331,8 +331,7 @@ impl ActiveSegment {
         }
         let index = Arc::new(SegmentIndex::new(old.base, self.saved));
         let new = Segment::new(old.base, Arc::clone(&old.files), index, old.sealed_len);
-        new.inherit_aborted(old);
-        self.segment = Arc::new(new);
+        self.segment = Arc::new(new.inheriting(old));
         true
     }
 
@@ -368,9 +367,9 @@ impl ActiveSegment {
     }
 
     /// The marker of that entry is in the log.
-    pub(super) fn keep_aborted(&mut self, marker: Offset) {
+    pub(super) fn keep_aborted(&mut self, entry: &AbortedEntry) {
         self.aborted.keep();
-        self.segment.add_aborted(marker);
+        self.segment.add_aborted(entry);
     }
 
     /// Closes the files until they are needed again, and gives reserved room back.
@@ -405,9 +404,7 @@ impl ActiveSegment {
         let base = self.segment.base;
         let index = Arc::new(SegmentIndex::new(base, self.saved));
         let files = Arc::clone(&self.segment.files);
-        let sealed = Segment::sealed(base, files, index, self.position, self.largest);
-        sealed.inherit_aborted(&self.segment);
-        sealed
+        Segment::sealed(base, files, index, self.position, self.largest).inheriting(&self.segment)
     }
 }
 

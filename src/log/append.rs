@@ -154,6 +154,7 @@ impl Log {
                 duplicate: true,
             });
         }
+        self.admit_producer(batch, now)?;
         let header = self.final_header(batch, epoch);
         let incoming = Incoming {
             size: batch.bytes.len() as u64,
@@ -200,6 +201,7 @@ impl Log {
         self.snapshot_producers()?;
         let files = Arc::clone(&self.env.files);
         let files = SegmentFiles::new(files, Arc::clone(&self.directory), self.log_end);
+        files.report_like(&self.active.segment.files);
         let index = SegmentIndex::new(self.log_end, EntryCounts::default());
         let next = Arc::new(Segment::new(self.log_end, Arc::new(files), Arc::new(index), 0));
         let state = ActiveState::empty(self.log_end, now);
@@ -255,7 +257,7 @@ impl Log {
             if let Some(ended) = self.producers.apply(header, marker) {
                 self.unseen.push(ended.entry.first_offset, ended.entry.last_offset);
                 if let Some(aborted) = ended.aborted() {
-                    self.active.keep_aborted(aborted.last_offset);
+                    self.active.keep_aborted(&aborted);
                 }
             }
         }
@@ -280,7 +282,7 @@ impl Log {
 
     fn index_aborted(&mut self, aborted: &AbortedEntry, now: Timestamp) -> Result<(), AppendError> {
         // An index that began with this entry would hide for good that an earlier one was lost.
-        if self.active.segment.unindexed().is_some() {
+        if self.active.segment.is_unindexed() {
             self.roll(now).map_err(|error| self.failed(error))?;
         }
         self.active.write_aborted(aborted).map_err(|error| self.write_failed(error))

@@ -19,6 +19,9 @@ const BLOCK_BYTES_MIN: usize = 4 << 10;
 /// Reads of a scan that goes on.
 const BLOCK_BYTES_MAX: usize = 64 << 10;
 
+/// A read after a large batch, where little more than the next header is wanted.
+const HEADER_READ_BYTES: usize = 128;
+
 /// What the first bytes of a stored batch say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchStart {
@@ -110,6 +113,7 @@ pub(super) struct StartScan {
     block_position: u64,
     block_len: usize,
     block_len_max: usize,
+    skips_large_batches: bool,
 }
 
 impl StartScan {
@@ -135,6 +139,7 @@ impl StartScan {
             block_position: 0,
             block_len,
             block_len_max,
+            skips_large_batches: false,
         }
     }
 
@@ -153,20 +158,50 @@ impl StartScan {
         self.position
     }
 
+    /// How the file is read.
+    pub(super) fn access(&self) -> Access {
+        self.access
+    }
+
+    /// True if no bytes are left.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.position >= self.end
+    }
+
+    /// Goes back to a batch that was passed.
+    pub(super) fn rewind(&mut self, position: u64) {
+        self.position = position;
+    }
+
+    /// From now on reads only the header after a large batch. For bytes in the page cache.
+    pub(super) fn skip_large_batches(&mut self) {
+        self.skips_large_batches = true;
+    }
+
     /// The next start.
     pub(super) fn next(&mut self) -> io::Result<Option<BatchStart>> {
-        let wanted = (HEADER_LEN as u64).min(self.end.saturating_sub(self.position)) as usize;
-        if !self.holds(wanted) {
+        let start = self.peek()?;
+        if let Some(start) = &start {
+            self.position = start.end();
+            if self.skips_large_batches && start.size >= BLOCK_BYTES_MIN as u64 {
+                self.block_len = HEADER_READ_BYTES;
+            }
+        }
+        Ok(start)
+    }
+
+    /// The next start, without passing it.
+    pub(super) fn peek(&mut self) -> io::Result<Option<BatchStart>> {
+        if self.is_at_end() {
+            return Ok(None);
+        }
+        if !self.holds((HEADER_LEN as u64).min(self.end - self.position) as usize) {
             self.read_block()?;
         }
         let from = (self.position - self.block_position) as usize;
         let start =
             self.block.get(from..).and_then(|bytes| BatchStart::parse(bytes, self.position));
-        let start = start.filter(|start| start.end() <= self.end);
-        if let Some(start) = &start {
-            self.position = start.end();
-        }
-        Ok(start)
+        Ok(start.filter(|start| start.end() <= self.end))
     }
 
     fn holds(&self, wanted: usize) -> bool {

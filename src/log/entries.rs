@@ -53,10 +53,19 @@ impl LogView {
             }
             let file = segment.files.open(FileKind::Log)?;
             let mut batches = BatchReader::new(file, 0, len);
-            while let Some((_, batch)) = batches.next()? {
+            let mut remaining = segment.base..self.end_of(number - 1);
+            while let Some((position, batch)) = batches.next()? {
+                let first = batch.header().map_or(batch.last_offset(), |header| header.base_offset);
+                if first < remaining.start || !remaining.contains(&batch.last_offset()) {
+                    return Err(corrupt_batch(segment.base, position));
+                }
+                remaining.start = batch.last_offset().plus(1);
                 if batch.last_offset() >= self.log_start {
                     read_batch(&batch, self.log_start, each)?;
                 }
+            }
+            if batches.position() < len && !remaining.is_empty() {
+                return Err(corrupt_batch(segment.base, batches.position()));
             }
             if number <= self.segments.sealed.len() {
                 segment.files.close();
@@ -117,6 +126,10 @@ fn read_legacy(
         each(LogEntry { offset: message.offset, kind });
     }
     Ok(())
+}
+
+fn corrupt_batch(base: Offset, position: u64) -> io::Error {
+    damaged(format!("segment {base} has a corrupt batch at or before position {position}"))
 }
 
 fn damaged(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

@@ -25,11 +25,9 @@ pub(super) struct FoundSegment {
 }
 
 impl FoundSegment {
-    /// It is taken as it is, and ends at `end`. Without a transaction index, what was aborted in it remains to be seen.
+    /// It is taken as it is, and ends at `end`. Readers verify what they need of it.
     pub(super) fn trust_up_to(&self, end: Offset) {
-        if !self.has_transaction_index && end > self.segment.base {
-            self.segment.set_unindexed(end);
-        }
+        self.segment.set_preexisting(self.len, end, self.has_transaction_index);
     }
 }
 

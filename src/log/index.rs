@@ -67,10 +67,12 @@ impl SegmentIndex {
         after.checked_sub(1).map(|at| self.offset_in_memory(at))
     }
 
-    /// The last entry at or below `offset`. `file` opens the `.index`, if it must be asked.
+    /// The last entry at or below `offset`, in a segment of `len` bytes. `file` opens the `.index`,
+    /// if it must be asked. An entry that cannot be right is an error of kind `InvalidData`.
     pub(super) fn offset_floor(
         &self,
         offset: Offset,
+        len: u64,
         access: Access,
         file: impl FnOnce() -> io::Result<Arc<dyn File>>,
     ) -> io::Result<Option<OffsetEntry>> {
@@ -79,62 +81,55 @@ impl SegmentIndex {
             return Ok(in_memory);
         }
         let file = file()?;
-        let read = |at| read_offset_entry(file.as_ref(), access, self.base, at);
+        let read = |at| {
+            let entry = read_offset_entry(file.as_ref(), access, self.base, at)?;
+            let is_inside = entry.offset >= self.base && (1..len).contains(&entry.position.into());
+            if is_inside { Ok(entry) } else { Err(io::Error::from(io::ErrorKind::InvalidData)) }
+        };
         let after = partition_point(self.on_disk.offsets, |at| Ok(read(at)?.offset <= offset))?;
         after.checked_sub(1).map(read).transpose()
     }
 
-    /// The offset of the first entry at or behind `position`: above all offsets in front of it. `file` opens the `.index`, if it
-    /// must be asked. Blocks.
-    pub(super) fn offset_at(
+    /// The first entry at or behind `position`. `file` opens the `.index`, if it must be asked.
+    /// Blocks.
+    pub(super) fn offset_ceiling(
         &self,
         position: u64,
         file: impl FnOnce() -> io::Result<Arc<dyn File>>,
-    ) -> io::Result<Option<Offset>> {
+    ) -> io::Result<Option<OffsetEntry>> {
         let in_front = |entry: OffsetEntry| u64::from(entry.position) < position;
-        let at = partition_point(self.offsets.len(), |at| Ok(in_front(self.offset_in_memory(at))))?;
+        let in_memory = self.offsets.len();
+        let at = partition_point(in_memory, |at| Ok(in_front(self.offset_in_memory(at))))?;
+        let ceiling_in_memory = (at < in_memory).then(|| self.offset_in_memory(at));
         if at > 0 || self.on_disk.offsets == 0 {
-            return Ok((at < self.offsets.len()).then(|| self.offset_in_memory(at).offset));
+            return Ok(ceiling_in_memory);
         }
         let file = file()?;
         let read = |at| read_offset_entry(file.as_ref(), Access::Blocking, self.base, at);
         let on_disk = partition_point(self.on_disk.offsets, |at| Ok(in_front(read(at)?)))?;
-        if on_disk < self.on_disk.offsets {
-            return Ok(Some(read(on_disk)?.offset));
-        }
-        Ok((self.offsets.len() > 0).then(|| self.offset_in_memory(0).offset))
+        if on_disk < self.on_disk.offsets { read(on_disk).map(Some) } else { Ok(ceiling_in_memory) }
     }
 
-    /// The last entry at or below `timestamp`. `file` opens the `.timeindex`, if it must be asked. Blocks.
-    pub(super) fn time_floor(
+    /// The last two entries at or below `timestamp`, or as many as there are, oldest first. `file`
+    /// opens the `.timeindex`, if it must be asked. Blocks.
+    pub(super) fn time_floors(
         &self,
         timestamp: Timestamp,
         file: impl FnOnce() -> io::Result<Arc<dyn File>>,
-    ) -> io::Result<Option<TimeEntry>> {
-        let at_or_below = |at| Ok(self.time_in_memory(at).timestamp <= timestamp);
-        let after = partition_point(self.times.len() / 2, at_or_below)?;
-        if let Some(at) = after.checked_sub(1) {
-            return Ok(Some(self.time_in_memory(at)));
-        }
-        if self.on_disk.times == 0 {
-            return Ok(None);
-        }
-        let file = file()?;
-        let read = |at| read_time_entry(file.as_ref(), self.base, at);
-        let after = partition_point(self.on_disk.times, |at| Ok(read(at)?.timestamp <= timestamp))?;
-        after.checked_sub(1).map(read).transpose()
+    ) -> io::Result<Vec<TimeEntry>> {
+        let file = (self.on_disk.times > 0).then(file).transpose()?;
+        let entry = |at: usize| match &file {
+            Some(file) if at < self.on_disk.times => read_time_entry(file.as_ref(), self.base, at),
+            _ => Ok(self.time_in_memory(at - self.on_disk.times)),
+        };
+        let after =
+            partition_point(self.counts().times, |at| Ok(entry(at)?.timestamp <= timestamp))?;
+        (after.saturating_sub(2)..after).map(entry).collect()
     }
 
-    /// The newest time entry. `file` opens the `.timeindex`, if it must be asked. Blocks.
-    pub(super) fn last_time(
-        &self,
-        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
-    ) -> io::Result<Option<TimeEntry>> {
-        if let Some(last) = (self.times.len() / 2).checked_sub(1) {
-            return Ok(Some(self.time_in_memory(last)));
-        }
-        let Some(last) = self.on_disk.times.checked_sub(1) else { return Ok(None) };
-        read_time_entry(file()?.as_ref(), self.base, last).map(Some)
+    /// True if `entry` was added since the segment was opened.
+    pub(super) fn has_time_in_memory(&self, entry: TimeEntry) -> bool {
+        (0..self.times.len() / 2).rev().any(|at| self.time_in_memory(at) == entry)
     }
 
     /// Offset entries from number `from` on, as they go into the `.index` at `from` × 8.

@@ -8,7 +8,7 @@ use std::io;
 
 use super::log::Log;
 use super::segment::{FileKind, file_name};
-use super::snapshots;
+use super::snapshots::Batches;
 use crate::config::{Durability, TopicSettings};
 use crate::types::Offset;
 
@@ -59,7 +59,7 @@ impl Log {
         self.snapshot_at = None;
         self.interim.offsets.push(self.log_end);
         self.interim.offsets.dedup();
-        self.write_snapshot(&snapshots::encode_with_recent(&self.producers))?;
+        self.write_snapshot(Batches::AllRecent)?;
         self.interim.covered_bytes = self.active.position;
         Ok(())
     }

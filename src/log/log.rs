@@ -15,7 +15,7 @@ use super::joins::{JoinGuard, StaleEpoch};
 use super::producers::Producers;
 use super::retention::WaitingFiles;
 use super::segment::{FileKind, SegmentFiles, SegmentList};
-use super::snapshots;
+use super::snapshots::{self, Batches};
 use super::tail::TailWriter;
 use super::unseen::Unseen;
 use super::view::LogView;
@@ -237,7 +237,7 @@ impl Log {
 
     /// All producers that are remembered, in the order of their ids.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
-        let producers = self.producers.sorted().into_iter();
+        let producers = self.producers.sorted();
         producers
             .map(|(id, producer)| ActiveProducer {
                 id,
@@ -304,22 +304,22 @@ impl Log {
         if self.snapshot_at == Some(at) || at == Offset::ZERO {
             return Ok(());
         }
-        let file = self.write_snapshot(&snapshots::encode(&self.producers))?;
+        let file = self.write_snapshot(Batches::Newest)?;
         self.unsynced.files.push(file);
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.snapshot_at = Some(at);
         Ok(())
     }
 
-    /// Makes `bytes` the snapshot at the end of the log. The file, not synced.
-    pub(super) fn write_snapshot(&self, bytes: &[u8]) -> io::Result<Arc<dyn File>> {
+    /// Writes the snapshot at the end of the log. The file, not synced.
+    pub(super) fn write_snapshot(&self, batches: Batches) -> io::Result<Arc<dyn File>> {
         let files = SegmentFiles::new(
             Arc::clone(&self.env.files),
             Arc::clone(&self.directory),
             self.log_end,
         );
         let file = files.create(FileKind::Snapshot)?;
-        file.write_all_at(bytes, 0)?;
+        snapshots::write(file.as_ref(), &self.producers, batches)?;
         Ok(file)
     }
 

@@ -4,6 +4,9 @@
 //! immutable. Nothing here knows the network, tokio or other partitions.
 
 mod aborted;
+mod aborted_blocks;
+mod aborted_check;
+mod aborted_state;
 mod aborted_writer;
 mod access;
 mod active;
@@ -13,6 +16,7 @@ mod batch_reader;
 mod batch_start;
 pub mod builder;
 mod check;
+mod checked_scan;
 mod chunk;
 pub mod compaction;
 pub mod compress;
@@ -21,9 +25,12 @@ mod cut;
 mod directory_sync;
 mod entries;
 mod epochs;
+mod findings;
 pub mod format;
 mod found;
 mod index;
+mod index_check;
+mod index_rebuild;
 mod interim;
 mod joins;
 pub mod legacy;
@@ -74,6 +81,7 @@ pub use log::{ActiveProducer, Log, SyncWork};
 pub use marker::build_marker;
 pub use open::{LogStartCheckpoint, OpenError, OpenLog, StartMode};
 pub(crate) use partition_directory::{create_empty_segment, remove_log_files, segment_bases};
+pub(crate) use producers::ProducerMemory;
 pub use progress::RecoveryProgress;
 pub use retention::{Deleted, Removal};
 pub use slice::{Part, Slice};

@@ -3,23 +3,27 @@
 //! Owned by the log's appender. Every change is made by [`Producers::apply`], in live traffic as in recovery; the checks of
 //! a batch come before it, in [`Producers::check`](super::producer_checks), and change nothing.
 
+mod memory;
+mod table;
+
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+pub(crate) use self::memory::ProducerMemory;
+use self::table::{Entry, Seconds, Table};
 use super::batch::BatchHeader;
 use super::format::aborted_index::AbortedEntry;
 use super::joins::{JoinGuard, Joins, StaleEpoch};
+use crate::env::BytePermit;
 use crate::types::{
     Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
 };
 
 /// How many batches back a resent one is still recognised.
 pub(super) const RECENT_BATCHES_MAX: usize = 5;
-
-/// A map with room for so many times what is in it gives memory back.
-const SPARE_FACTOR: usize = 4;
 
 /// One batch as far as it takes to recognise it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,13 +82,38 @@ impl EndedTransaction {
 }
 
 /// All producers of a partition.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Producers {
-    by_id: HashMap<ProducerId, Producer>,
+    table: Table,
     /// Open transactions by first offset.
     open: BTreeMap<Offset, ProducerId>,
     /// Producers that are about to open one.
     joins: Joins,
+    /// The pool, and the table's share of it; `None` if it counts nowhere.
+    memory: Option<(Arc<ProducerMemory>, BytePermit)>,
+    activity: Activity,
+    /// When a new producer was last refused, for a few seconds.
+    refused_at: Option<Seconds>,
+}
+
+/// What tells when a producer was last active. Timestamps of batches are the client's choice, so
+/// they count only where there is nothing else.
+#[derive(Clone, Copy, Debug)]
+enum Activity {
+    /// The log is being opened. The table had `trimmed_bytes` after it was last trimmed.
+    Replayed {
+        opened_at: Seconds,
+        trimmed_bytes: usize,
+    },
+    Appended {
+        now: Seconds,
+    },
+}
+
+impl Default for Activity {
+    fn default() -> Self {
+        Self::Replayed { opened_at: 0, trimmed_bytes: 0 }
+    }
 }
 
 impl Producers {
@@ -93,24 +122,42 @@ impl Producers {
         if let Some(start) = producer.transaction_start {
             self.open.insert(start, id);
         }
-        self.by_id.insert(id, producer);
+        self.update(id, producer.last_timestamp, |known| *known = producer);
     }
 
     /// All of them, in the order of their ids.
-    pub(super) fn sorted(&self) -> Vec<(ProducerId, &Producer)> {
-        let mut all: Vec<_> = self.by_id.iter().map(|(id, producer)| (*id, producer)).collect();
-        all.sort_by_key(|(id, _)| *id);
-        all
+    pub(super) fn sorted(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, Producer>)> {
+        self.table.iter().map(|entry| (entry.id, entry.producer()))
     }
 
-    /// What is known of one.
-    pub(super) fn get(&self, id: ProducerId) -> Option<&Producer> {
-        self.by_id.get(&id)
+    /// How many there are.
+    pub(super) fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    fn get(&self, id: ProducerId) -> Option<Cow<'_, Producer>> {
+        self.table.get(id).map(Entry::producer)
     }
 
     /// Where one stands: one that nothing is known of is before its first epoch.
     pub(super) fn standing(&self, id: ProducerId) -> Cow<'_, Producer> {
-        self.get(id).map_or_else(|| Cow::Owned(Producer::unknown()), Cow::Borrowed)
+        self.get(id).unwrap_or_else(|| Cow::Owned(Producer::unknown()))
+    }
+
+    /// Changes a producer for a batch with this timestamp.
+    fn update<T>(
+        &mut self,
+        id: ProducerId,
+        timestamp: Timestamp,
+        change: impl FnOnce(&mut Producer) -> T,
+    ) -> T {
+        let active_at = match self.activity {
+            Activity::Replayed { .. } => memory::seconds(timestamp),
+            Activity::Appended { now } => now,
+        };
+        let result = self.table.update(id, active_at, change);
+        self.account();
+        result
     }
 
     /// Producers that are about to open a transaction.
@@ -127,8 +174,8 @@ impl Producers {
         version: TransactionVersion,
         now: Timestamp,
     ) -> Result<Option<JoinGuard>, StaleEpoch> {
-        let known = self.by_id.get(&producer.id);
-        if known.is_some_and(|known| producer.epoch < known.epoch) {
+        let known = self.get(producer.id);
+        if known.as_ref().is_some_and(|known| producer.epoch < known.epoch) {
             return Err(StaleEpoch);
         }
         if known.is_some_and(|known| known.is_in_transaction(producer.epoch)) {
@@ -144,7 +191,7 @@ impl Producers {
 
     /// Has a transaction ended here, as far as producers are remembered?
     pub(super) fn have_seen_markers(&self) -> bool {
-        self.by_id.values().any(|producer| producer.coordinator_epoch >= 0)
+        self.sorted().any(|(_, producer)| producer.coordinator_epoch >= 0)
     }
 
     /// First offset of the oldest open transaction.
@@ -155,7 +202,7 @@ impl Producers {
     /// When the producer of the oldest open transaction has last written.
     pub(super) fn oldest_open_written(&self) -> Option<Timestamp> {
         let (_, id) = self.open.first_key_value()?;
-        Some(self.by_id.get(id)?.last_timestamp)
+        Some(self.get(*id)?.last_timestamp)
     }
 
     /// Takes in a batch that is in the log; its offsets are final. `marker` is what a control batch of a transaction says.
@@ -179,10 +226,15 @@ impl Producers {
                 None => None,
             };
         }
-        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
-        producer.add_batch(header);
-        if header.is_transactional() && producer.transaction_start.is_none() {
-            producer.transaction_start = Some(header.base_offset);
+        let opens_transaction = self.update(header.producer_id, header.max_timestamp, |producer| {
+            producer.add_batch(header);
+            let opens = header.is_transactional() && producer.transaction_start.is_none();
+            if opens {
+                producer.transaction_start = Some(header.base_offset);
+            }
+            opens
+        });
+        if opens_transaction {
             self.open.insert(header.base_offset, header.producer_id);
         }
         None
@@ -191,12 +243,7 @@ impl Producers {
     /// Compaction has taken the record out of a marker, whose transaction has no data left. The batch stays for its producer
     /// epoch, which Kafka forgets when it recovers such a log, and so fences nobody.
     fn apply_emptied_marker(&mut self, header: &BatchHeader) -> Option<EndedTransaction> {
-        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
-        producer.enter_epoch(header.producer_epoch);
-        producer.last_timestamp = header.max_timestamp;
-        if let Some(start) = producer.transaction_start.take() {
-            self.open.remove(&start);
-        }
+        self.end_transaction(header, None);
         None
     }
 
@@ -206,14 +253,20 @@ impl Producers {
         marker: EndMarker,
     ) -> Option<EndedTransaction> {
         let ended = self.ended_by(header, marker);
-        let producer = self.by_id.entry(header.producer_id).or_insert_with(Producer::unknown);
-        producer.enter_epoch(header.producer_epoch);
-        producer.coordinator_epoch = marker.coordinator_epoch;
-        producer.last_timestamp = header.max_timestamp;
-        if let Some(start) = producer.transaction_start.take() {
+        self.end_transaction(header, Some(marker.coordinator_epoch));
+        ended
+    }
+
+    fn end_transaction(&mut self, header: &BatchHeader, coordinator_epoch: Option<i32>) {
+        let start = self.update(header.producer_id, header.max_timestamp, |producer| {
+            producer.enter_epoch(header.producer_epoch);
+            producer.coordinator_epoch = coordinator_epoch.unwrap_or(producer.coordinator_epoch);
+            producer.last_timestamp = header.max_timestamp;
+            producer.transaction_start.take()
+        });
+        if let Some(start) = start {
             self.open.remove(&start);
         }
-        ended
     }
 
     /// The transaction that a marker ends, or would end; `None` if it is not open. The offsets of the header are final.
@@ -222,7 +275,7 @@ impl Producers {
         header: &BatchHeader,
         marker: EndMarker,
     ) -> Option<EndedTransaction> {
-        let first_offset = self.by_id.get(&header.producer_id)?.transaction_start?;
+        let first_offset = self.get(header.producer_id)?.transaction_start?;
         let last_offset = header.last_offset();
         let next_open = self.open.keys().find(|start| **start != first_offset).copied();
         let entry = AbortedEntry {
@@ -236,11 +289,8 @@ impl Producers {
 
     /// Forgets producers that have been idle for `expiration_ms` and have no transaction open.
     pub(super) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.by_id.retain(|_, producer| !producer.is_expired(now, expiration_ms));
-        // A map keeps the memory of what it has once held.
-        if self.by_id.len() < self.by_id.capacity() / SPARE_FACTOR {
-            self.by_id.shrink_to_fit();
-        }
+        self.table.retain(|entry| !entry.producer().is_expired(now, expiration_ms));
+        self.account();
         self.joins.expire(now, expiration_ms);
     }
 }
@@ -302,7 +352,7 @@ mod tests {
             producers.restore(ProducerId::new(id), producer);
         }
         producers.expire(Timestamp::new(1_000), 1_000);
-        assert_eq!(producers.sorted().len(), 1);
-        assert!(producers.by_id.capacity() < 100, "{}", producers.by_id.capacity());
+        assert_eq!(producers.len(), 1);
+        assert!(producers.table.bytes() < 1_000, "{}", producers.table.bytes());
     }
 }

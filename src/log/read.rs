@@ -6,8 +6,8 @@ use std::sync::Arc;
 use smallvec::{SmallVec, smallvec};
 
 use super::access::Access;
-use super::batch_start::BatchStart;
-use super::segment::Segment;
+use super::batch_start::{BatchStart, StartScan};
+use super::checked_scan::{CheckedScan, CorruptBatch, Gaps};
 use super::slice::{Part, Slice};
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::env::{Cached, File};
@@ -15,6 +15,8 @@ use crate::types::Offset;
 
 /// Step in which a range is brought into the page cache.
 const TOUCH_BYTES: usize = 64 << 10;
+/// Most bytes whose batch headers are checked on a thread that must not block.
+const CACHED_CHECK_BYTES_MAX: u64 = 1 << 20;
 
 impl LogView {
     /// Reads from memory alone: `Ok(None)` if files must be asked. Never blocks.
@@ -67,21 +69,103 @@ impl LogView {
         if from >= end {
             return Ok(Slice::default());
         }
-        let mut number = self.segments.number_of(from);
-        while let Some(segment) = self.segments.get(number) {
-            let segment_end = self.len_of(number);
-            if let Some(first) = segment.find(from, segment_end, access)? {
+        for (number, segment) in self.segments.holding(from) {
+            if let Some(first) = self.locate(number, from, access)? {
+                let first = first.map_err(io::Error::from)?;
                 self.close_before(number, access)?;
-                let last = self.end_in_file(number, segment, end, access)?;
-                return Ok(read_segment(segment, cut(&first, last, &limit), access)?);
+                let range = cut(&first, self.end_in_file(number, end, access)?, &limit);
+                return Ok(self.read_segment(number, range, access)?);
             }
             // Compaction may have left nothing at or above `from` in this one.
             if !self.may_have_gaps {
                 segment.tell_of_gap(from);
             }
-            number += 1;
         }
         Ok(Slice::default())
+    }
+
+    /// The first batch of segment `number` whose last offset is at or above `offset`. A corrupt
+    /// batch that may hold it is reported.
+    pub(super) fn locate(
+        &self,
+        number: usize,
+        offset: Offset,
+        access: Access,
+    ) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+        let segment = &self.segments[number];
+        let mut scan = segment.scan_from(offset, self.len_of(number), access)?;
+        scan.skip_large_batches();
+        let found = self.checked(number, scan)?.find(offset)?;
+        if let Some(Err(corrupt)) = &found {
+            if access == Access::Cached {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            segment.files.report_corruption(&corrupt.to_string());
+        }
+        Ok(found)
+    }
+
+    /// Checks the batches that `scan` finds in segment `number`.
+    pub(super) fn checked(&self, number: usize, scan: StartScan) -> io::Result<CheckedScan> {
+        let gaps = if self.may_have_gaps { Gaps::Expected } else { Gaps::Unusual };
+        CheckedScan::new(scan, self.segments[number].base..self.end_of(number), gaps)
+    }
+
+    /// The offset at which segment `number` ends.
+    pub(super) fn end_of(&self, number: usize) -> Offset {
+        self.segments.get(number + 1).map_or(self.log_end, |next| next.base)
+    }
+
+    fn read_segment(
+        &self,
+        number: usize,
+        (start, end): (u64, u64),
+        access: Access,
+    ) -> io::Result<Slice> {
+        if start == end {
+            return Ok(Slice::default());
+        }
+        let file = self.segments[number].open_log(access)?;
+        match (file.cached(start, (end - start) as usize)?, access) {
+            (Cached::All, _) => {}
+            (Cached::Part | Cached::Unknown, Access::Blocking) => touch(&file, start, end)?,
+            (Cached::Part | Cached::Unknown, Access::Cached) => {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+        }
+        let len = (self.sound_end(number, (start, end), access)? - start) as usize;
+        Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
+    }
+
+    /// `end`, or the position of the first corrupt batch after the sound one at `start`. Checks
+    /// what was written before the log was opened, once for readers that follow each other.
+    fn sound_end(
+        &self,
+        number: usize,
+        (start, end): (u64, u64),
+        access: Access,
+    ) -> io::Result<u64> {
+        let segment = &self.segments[number];
+        let unchecked =
+            start..end.min(segment.checks.preexisting.get().map_or(0, |found| found.len));
+        if unchecked.is_empty() || segment.checks.sound_batches.covers(&unchecked) {
+            return Ok(end);
+        }
+        if access == Access::Cached && unchecked.end - start > CACHED_CHECK_BYTES_MAX {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let log = segment.open_log(access)?;
+        let mut scan = StartScan::with_access(access, log, start, self.len_of(number));
+        scan.skip_large_batches();
+        let mut scan = self.checked(number, scan)?;
+        let mut sound_end = start;
+        while sound_end < unchecked.end {
+            // The consumer gets the error when it asks for that batch.
+            let Some(Ok(batch)) = scan.next()? else { return Ok(sound_end) };
+            sound_end = batch.end();
+        }
+        segment.checks.sound_batches.add(start..sound_end);
+        Ok(end)
     }
 
     /// A reader that goes through many segments leaves no descriptors behind: those of the segment before the one it reads
@@ -136,20 +220,15 @@ impl LogView {
     }
 
     /// Where a read that stops before the batch holding `end` stops in segment `number`.
-    fn end_in_file(
-        &self,
-        number: usize,
-        segment: &Segment,
-        end: Offset,
-        access: Access,
-    ) -> io::Result<u64> {
-        let segment_end = self.len_of(number);
-        let next_base = self.segments.get(number + 1).map_or(self.log_end, |next| next.base);
-        if end >= next_base {
-            return Ok(segment_end);
+    fn end_in_file(&self, number: usize, end: Offset, access: Access) -> io::Result<u64> {
+        if end >= self.end_of(number) {
+            return Ok(self.len_of(number));
         }
-        let holder = segment.find(end, segment_end, access)?;
-        Ok(holder.map_or(segment_end, |start| start.position))
+        Ok(match self.locate(number, end, access)? {
+            Some(Ok(holder)) => holder.position,
+            Some(Err(corrupt)) => corrupt.position,
+            None => self.len_of(number),
+        })
     }
 }
 
@@ -166,25 +245,14 @@ fn cut(first: &BatchStart, end: u64, limit: &ReadLimit) -> (u64, u64) {
     (start, end.min(start + limit.bytes_max as u64))
 }
 
-fn read_segment(segment: &Segment, (start, end): (u64, u64), access: Access) -> io::Result<Slice> {
-    if start == end {
-        return Ok(Slice::default());
-    }
-    let file = segment.open_log(access)?;
-    let len = (end - start) as usize;
-    match (file.cached(start, len)?, access) {
-        (Cached::All, _) => {}
-        (Cached::Part | Cached::Unknown, Access::Blocking) => touch(&file, start, end)?,
-        (Cached::Part | Cached::Unknown, Access::Cached) => {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-    }
-    Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
-}
-
 /// Brings a range into the page cache, so that sending it need not wait for the disk. What is cached and what is not comes
 /// in runs, so one probe tells for a whole step; only steps that are not there are read.
 fn touch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
+    // The header at `start` has just been read. If the probe misses it, the file system does not
+    // support probes (overlayfs), and every step would be read twice.
+    if file.read_resident_at(&mut [0], start)?.is_none() {
+        return Ok(());
+    }
     let mut buffer = Vec::new();
     let mut position = start;
     while position < end {

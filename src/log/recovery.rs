@@ -96,7 +96,7 @@ impl<'a> Recovery<'a> {
         epochs: &Epochs,
         progress: &'a dyn RecoveryProgress,
     ) -> Self {
-        let snapshots = SnapshotFiles::among(&names, Arc::clone(&args.env.files), &directory);
+        let snapshots = SnapshotFiles::among(&names, args);
         Self {
             args,
             env: &args.env,
@@ -191,6 +191,9 @@ impl<'a> Recovery<'a> {
             let ended = if let Some(resumed) = resumed.take_if(is_here) {
                 self.go_on(resumed, &segment, &sealed)?
             } else if segment.must_be_rebuilt || self.is_dirty(next_base) {
+                if !self.is_dirty(next_base) {
+                    segment.report_unusable_indexes()?;
+                }
                 let rebuilt = self.scan_whole(&segment, &sealed)?;
                 match next_base.is_none() && self.may_stay_unfinished(&segment, &rebuilt)? {
                     true => self.leave_unfinished(rebuilt)?,
@@ -343,6 +346,7 @@ impl<'a> Recovery<'a> {
         self.scan_rest(&mut rebuilt, found.len)?;
         if found.has_transaction_index {
             self.write_aborted(&rebuilt)?;
+            rebuilt.active.segment.set_unverified(resumed_at);
         } else if rebuilt.aborted.is_empty() {
             rebuilt.active.segment.set_unindexed(resumed_at);
         } else {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::log::Log;
-use super::segment::{FileKind, Segment, SegmentFilesRef, SegmentList, Suffix};
+use super::segment::{FileKind, LargestTimestamp, Segment, SegmentFilesRef, SegmentList, Suffix};
 use crate::config::TopicSettings;
 use crate::env::FileSystem;
 use crate::types::{Offset, Timestamp};
@@ -127,7 +127,7 @@ impl Log {
         // What readers that have gone left open.
         self.segments.sealed.iter().for_each(|segment| segment.files.close());
         let bounds = Bounds { now, log_start: self.log_start, high_watermark };
-        let due = plan(&self.ages()?, &self.settings, &bounds);
+        let due = plan(&self.verified_ages(now)?, &self.settings, &bounds);
         if due > self.segments.sealed.len() {
             self.roll(now)?;
         }
@@ -188,6 +188,24 @@ impl Log {
         segment.files.close();
         self.waiting.push(WaitingFiles { segment: Arc::clone(&segment.files), paths, due });
         Ok(())
+    }
+
+    /// As [`Log::ages`]. A time index that has lost entries makes its segment look too old, so the
+    /// batches are consulted for each segment that would be deleted by its age.
+    fn verified_ages(&self, now: Timestamp) -> io::Result<Vec<SegmentAge>> {
+        let mut ages = self.ages()?;
+        let retention_ms = self.settings.retention_ms;
+        if !self.settings.cleanup_policy.delete || retention_ms < 0 {
+            return Ok(ages);
+        }
+        for (number, age) in ages.iter_mut().enumerate() {
+            let segment = &self.segments[number];
+            if now.get().saturating_sub(age.newest.get()) > retention_ms {
+                let indexed = LargestTimestamp { timestamp: age.newest, offset: segment.base };
+                age.newest = segment.verified_largest(indexed)?.timestamp;
+            }
+        }
+        Ok(ages)
     }
 
     fn ages(&self) -> io::Result<Vec<SegmentAge>> {

@@ -3,17 +3,19 @@
 use std::io;
 use std::ops::Index;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::aborted_state::SegmentAborts;
 use super::access::Access;
 use super::batch_start::{BatchStart, StartScan};
-use super::format::aborted_index::AbortedEntry;
+use super::findings::Findings;
 use super::format::time_index::TimeEntry;
 use super::index::{EntryCounts, SegmentIndex};
-use super::unindexed::{Stretch, Unindexed};
+use super::index_check::{IndexChecks, Preexisting};
+use super::unindexed::Stretch;
 use crate::env::{File, FileSystem, OpenMode};
 use crate::types::{Offset, Timestamp};
 
@@ -95,6 +97,7 @@ pub(super) struct SegmentFiles {
     /// readers of an older one must not find the files of a newer one when both are deleted.
     cleaned: u64,
     opened: Mutex<Opened>,
+    pub(super) findings: Findings,
 }
 
 /// How many segments the cleaner has written.
@@ -115,14 +118,14 @@ pub(super) struct Opened {
 impl SegmentFiles {
     pub(super) fn new(files: Arc<dyn FileSystem>, directory: Arc<Path>, base: Offset) -> Self {
         let opened = Mutex::new(Opened::closed(directory, Suffix::None));
-        Self { files, base, cleaned: 0, opened }
+        Self { files, base, cleaned: 0, opened, findings: Findings::default() }
     }
 
     /// Files yet to be written, which take the place of others once they are complete.
     pub(super) fn cleaned(files: Arc<dyn FileSystem>, directory: Arc<Path>, base: Offset) -> Self {
         let opened = Mutex::new(Opened::closed(directory, Suffix::Cleaned));
         let cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
-        Self { files, base, cleaned, opened }
+        Self { files, base, cleaned, opened, findings: Findings::default() }
     }
 
     /// Where a file of the segment lies now.
@@ -254,9 +257,6 @@ impl Opened {
     }
 }
 
-/// Nothing was aborted.
-const NO_MARKER: i64 = i64::MIN;
-
 /// A segment as readers see it. Immutable but for what the appender adds to the index of the active one.
 #[derive(Debug)]
 pub(super) struct Segment {
@@ -268,12 +268,10 @@ pub(super) struct Segment {
     pub(super) index: Arc<SegmentIndex>,
     /// Of a sealed segment, once somebody asked.
     largest: OnceLock<LargestTimestamp>,
-    /// No marker above this offset aborts a transaction.
-    last_aborted: AtomicI64,
-    /// Set while the log is opened, if the segment has no transaction index.
-    unindexed: OnceLock<Arc<Unindexed>>,
+    pub(super) aborts: Arc<SegmentAborts>,
+    pub(super) checks: Arc<IndexChecks>,
     /// Offsets where readers have met no transactional batch.
-    pub(super) without_transactions: Stretch,
+    pub(super) without_transactions: Stretch<Offset>,
     /// It was said that records are missing.
     told_of_gap: AtomicBool,
 }
@@ -314,9 +312,9 @@ impl Segment {
             files,
             index,
             largest: OnceLock::new(),
-            last_aborted: AtomicI64::new(NO_MARKER),
-            unindexed: OnceLock::new(),
-            without_transactions: Stretch::empty(),
+            aborts: Arc::default(),
+            checks: Arc::default(),
+            without_transactions: Stretch::empty_at(Offset::NONE),
             told_of_gap: AtomicBool::new(false),
         }
     }
@@ -338,40 +336,27 @@ impl Segment {
         Self::new(self.base, Arc::clone(&self.files), index, self.sealed_len)
     }
 
-    /// False if no transaction was aborted by a marker at or above `from`.
-    pub(super) fn may_have_aborted(&self, from: Offset) -> bool {
-        self.last_aborted.load(Ordering::Acquire) >= from.get()
-    }
-
-    /// These are the entries of its transaction index.
-    pub(super) fn set_aborted(&self, entries: &[AbortedEntry]) {
-        if let Some(last) = entries.last() {
-            self.add_aborted(last.last_offset);
+    /// Its first `len` bytes, which end at offset `end`, and their indexes are taken from disk
+    /// without a scan. Readers verify what they rely on.
+    pub(super) fn set_preexisting(&self, len: u64, end: Offset, has_transaction_index: bool) {
+        if len > 0 {
+            let time_entries = self.index.counts().times;
+            self.checks.preexisting.get_or_init(|| Preexisting { len, end, time_entries });
+        }
+        if has_transaction_index {
+            self.set_unverified(end);
+            let last_marker = self.aborts.state().blocks.last_marker();
+            if last_marker >= Some(end) {
+                self.distrust_transaction_index("the index names a marker outside the segment");
+            }
+        } else if end > self.base {
+            self.set_unindexed(end);
         }
     }
 
-    /// A transaction was aborted by a marker at `marker`, which is the last one.
-    pub(super) fn add_aborted(&self, marker: Offset) {
-        self.last_aborted.store(marker.get(), Ordering::Release);
-    }
-
-    /// It has no transaction index, and any marker below `end` may abort a transaction.
-    pub(super) fn set_unindexed(&self, end: Offset) {
-        self.unindexed.get_or_init(Arc::default);
-        self.add_aborted(end.plus(-1));
-    }
-
-    /// What stands in for its transaction index.
-    pub(super) fn unindexed(&self) -> Option<&Unindexed> {
-        self.unindexed.get().map(Arc::as_ref)
-    }
-
-    /// Takes over what is known of another segment's transaction index, which becomes that of this one.
-    pub(super) fn inherit_aborted(&self, other: &Self) {
-        self.last_aborted.store(other.last_aborted.load(Ordering::Acquire), Ordering::Release);
-        if let Some(unindexed) = other.unindexed.get() {
-            self.unindexed.get_or_init(|| Arc::clone(unindexed));
-        }
+    /// Shares what is known of the files of `other`, which this segment succeeds.
+    pub(super) fn inheriting(self, other: &Self) -> Self {
+        Self { aborts: Arc::clone(&other.aborts), checks: Arc::clone(&other.checks), ..self }
     }
 
     /// Somebody reads at `from`, in this segment, and finds the next batch in a later one: nothing but compaction leaves a log like
@@ -395,15 +380,7 @@ impl Segment {
         end: u64,
         access: Access,
     ) -> io::Result<Option<BatchStart>> {
-        let mut scan = self.scan_from(offset, end, access)?;
-        let begun_at = scan.position();
-        let found = first_reaching(&mut scan, offset)?;
-        // An index that points at no batch must not hide those that are there.
-        if found.is_none() && begun_at > 0 && scan.position() == begun_at {
-            let log = self.open_log(access)?;
-            return first_reaching(&mut StartScan::with_access(access, log, 0, end), offset);
-        }
-        Ok(found)
+        first_reaching(&mut self.scan_from(offset, end, access)?, offset)
     }
 
     /// The starts of batches up to `end`, from the last index entry at or below `offset` on.
@@ -414,35 +391,36 @@ impl Segment {
         access: Access,
     ) -> io::Result<StartScan> {
         let open_index = || self.files.open_for(access, FileKind::OffsetIndex);
-        let floor = self.index.offset_floor(offset, access, open_index)?;
-        let position = floor.map_or(0, |entry| u64::from(entry.position));
-        Ok(StartScan::with_access(access, self.open_log(access)?, position, end))
+        self.scan_by_index(self.open_log(access)?, (offset, end), access, open_index)
     }
 
     /// As [`Segment::scan_from`], for one look: through a descriptor that goes with the scan. From the base on the index is not
     /// asked. Blocks.
     pub(super) fn scan_once(&self, offset: Offset, end: u64) -> io::Result<StartScan> {
-        let mut position = 0;
-        if offset > self.base {
-            let open_index = || self.files.open_once(FileKind::OffsetIndex);
-            let floor = self.index.offset_floor(offset, Access::Blocking, open_index)?;
-            position = floor.map_or(0, |entry| u64::from(entry.position));
+        let log = self.files.open_once(FileKind::Log)?;
+        if offset <= self.base {
+            return Ok(StartScan::new(log, 0, end));
         }
-        Ok(StartScan::new(self.files.open_once(FileKind::Log)?, position, end))
+        let open_index = || self.files.open_once(FileKind::OffsetIndex);
+        self.scan_by_index(log, (offset, end), Access::Blocking, open_index)
     }
 
-    /// Largest timestamp of a sealed segment, from its closing time index entry. Blocks the first time.
+    /// Largest timestamp of a sealed segment, from its closing time index entry; see also
+    /// [`Segment::verified_largest`]. Blocks the first time.
     pub(super) fn largest_timestamp(&self) -> io::Result<LargestTimestamp> {
         if let Some(known) = self.largest.get() {
             return Ok(*known);
         }
-        let last = self.index.last_time(|| self.files.open_once(FileKind::TimeIndex))?;
-        let largest = LargestTimestamp::by_entry(last, self.base);
+        let largest = self.indexed_largest(self.index.counts().times, self.sealed_len)?;
         Ok(*self.largest.get_or_init(|| largest))
     }
 }
 
-fn first_reaching(scan: &mut StartScan, offset: Offset) -> io::Result<Option<BatchStart>> {
+/// The next batch whose last offset is at or above `offset`.
+pub(super) fn first_reaching(
+    scan: &mut StartScan,
+    offset: Offset,
+) -> io::Result<Option<BatchStart>> {
     while let Some(start) = scan.next()? {
         if start.last_offset >= offset {
             return Ok(Some(start));

@@ -1,38 +1,79 @@
 //! Producer state beside the segments: `.snapshot` files (the byte format is in `format::producer_snapshot`).
+//!
+//! They are written and read in pieces, so that a million producers need no second copy in memory.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::format::producer_snapshot::{self, ProducerEntry};
+use super::format::producer_snapshot::{
+    self, ENTRY_LEN, HEADER_LEN, Header, ProducerEntry, SnapshotDamage,
+};
 use super::log::Unsynced;
-use super::producers::{Producer, Producers, RECENT_BATCHES_MAX, RecentBatch};
+use super::open::OpenLog;
+use super::producers::{Producer, ProducerMemory, Producers, RECENT_BATCHES_MAX, RecentBatch};
 use super::segment::{FileKind, file_name};
 use super::sweep::base_of;
-use crate::env::{FileSystem, OpenMode};
+use super::unindexed::OpenTransactions;
+use crate::env::{File, FileSystem, OpenMode};
 use crate::types::{Offset, ProducerId, Timestamp};
 
-/// The state as Kafka's snapshots hold it: of each producer only the newest batch.
-pub(super) fn encode(producers: &Producers) -> Vec<u8> {
-    let sorted = producers.sorted().into_iter();
-    producer_snapshot::encode(
-        sorted.map(|(id, producer)| to_entry(id, producer, producer.recent.last())),
-    )
+/// Bytes of entries that are read or written at a time.
+const PIECE_BYTES: usize = 1024 * ENTRY_LEN;
+
+/// Which batches of each producer a snapshot holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Batches {
+    /// As in Kafka's snapshots.
+    Newest,
+    /// As in interim snapshots: in front of a producer's entry, one for each of its older batches.
+    AllRecent,
 }
 
-/// The state as interim snapshots hold it: in front of a producer's entry, one for each of its older batches.
-pub(super) fn encode_with_recent(producers: &Producers) -> Vec<u8> {
-    let mut entries = Vec::new();
-    for (id, producer) in producers.sorted() {
-        let older = &producer.recent[..producer.recent.len().saturating_sub(1)];
-        entries.extend(older.iter().map(|batch| ProducerEntry {
-            timestamp: batch.timestamp,
-            ..to_entry(id, producer, Some(batch))
-        }));
-        entries.push(to_entry(id, producer, producer.recent.last()));
+impl Batches {
+    fn older(self, producer: &Producer) -> &[RecentBatch] {
+        match self {
+            Self::Newest => &[],
+            Self::AllRecent => &producer.recent[..producer.recent.len().saturating_sub(1)],
+        }
     }
-    producer_snapshot::encode(entries.into_iter())
+}
+
+/// Writes a snapshot into an empty file. The header goes last, with the first piece.
+pub(super) fn write(file: &dyn File, producers: &Producers, batches: Batches) -> io::Result<()> {
+    let older: usize = producers.sorted().map(|(_, producer)| batches.older(&producer).len()).sum();
+    let mut header = Header::new(producers.len() + older);
+    let (mut first_piece, mut piece) = (vec![0; HEADER_LEN], Vec::new());
+    let mut rest = producers.sorted();
+    let mut fill = |piece: &mut Vec<u8>| {
+        while piece.len() < PIECE_BYTES
+            && let Some((id, producer)) = rest.next()
+        {
+            push_entries(piece, id, &producer, batches);
+        }
+    };
+    fill(&mut first_piece);
+    header.cover(&first_piece[HEADER_LEN..]);
+    let mut position = first_piece.len() as u64;
+    fill(&mut piece);
+    while !piece.is_empty() {
+        header.cover(&piece);
+        file.write_all_at(&piece, position)?;
+        position += piece.len() as u64;
+        piece.clear();
+        fill(&mut piece);
+    }
+    first_piece[..HEADER_LEN].copy_from_slice(&header.encode());
+    file.write_all_at(&first_piece, 0)
+}
+
+fn push_entries(bytes: &mut Vec<u8>, id: ProducerId, producer: &Producer, batches: Batches) {
+    for batch in batches.older(producer) {
+        let entry = to_entry(id, producer, Some(batch));
+        producer_snapshot::push(bytes, &ProducerEntry { timestamp: batch.timestamp, ..entry });
+    }
+    producer_snapshot::push(bytes, &to_entry(id, producer, producer.recent.last()));
 }
 
 fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) -> ProducerEntry {
@@ -48,29 +89,74 @@ fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) ->
     }
 }
 
-/// The state that a snapshot file holds, without producers that have expired.
-pub(super) fn decode(
-    bytes: &[u8],
-    now: Timestamp,
-    expiration_ms: i64,
-) -> Result<Producers, producer_snapshot::SnapshotDamage> {
-    let mut producers = Producers::default();
-    for entries in producer_snapshot::decode(bytes)?.chunk_by(|a, b| a.producer_id == b.producer_id)
-    {
-        let newest = entries.last().expect("a chunk is not empty");
-        let recent = &entries[entries.len().saturating_sub(RECENT_BATCHES_MAX)..];
-        let producer = Producer {
-            epoch: newest.producer_epoch,
-            coordinator_epoch: newest.coordinator_epoch,
-            last_timestamp: newest.timestamp,
-            transaction_start: newest.transaction_first_offset,
-            recent: recent.iter().filter_map(to_batch).collect(),
-        };
-        if !producer.is_expired(now, expiration_ms) {
-            producers.restore(newest.producer_id, producer);
+/// Hands each entry of a snapshot to `each`. Whether they are right shows only at the end.
+fn read_entries(
+    file: &dyn File,
+    mut each: impl FnMut(ProducerEntry),
+) -> io::Result<Result<(), SnapshotDamage>> {
+    let len = file.len()?;
+    let mut piece = vec![0; len.min((HEADER_LEN + PIECE_BYTES) as u64) as usize];
+    let mut read = file.read_at(&mut piece, 0)?;
+    let mut header = match Header::decode(&piece[..read]) {
+        Ok(header) => header,
+        Err(damage) => return Ok(Err(damage)),
+    };
+    let (mut position, mut start) = (0, HEADER_LEN);
+    loop {
+        header.cover(&piece[start..read]);
+        producer_snapshot::decode_entries(&piece[start..read]).for_each(&mut each);
+        position += read as u64;
+        if position >= len || read == 0 {
+            return Ok(header.verify());
         }
+        piece.resize(PIECE_BYTES, 0);
+        (start, read) = (0, file.read_at(&mut piece, position)?);
     }
-    Ok(producers)
+}
+
+/// Adds the producers of a snapshot that have not expired.
+fn read_producers(
+    file: &dyn File,
+    producers: &mut Producers,
+    (now, expiration_ms): (Timestamp, i64),
+) -> io::Result<Result<(), SnapshotDamage>> {
+    let mut restore = |(id, producer): (ProducerId, Producer)| {
+        if !producer.is_expired(now, expiration_ms) {
+            producers.restore(id, producer);
+        }
+    };
+    let mut current: Option<(ProducerId, Producer)> = None;
+    let verdict = read_entries(file, |entry| {
+        if let Some(complete) = current.take_if(|(id, _)| *id != entry.producer_id) {
+            restore(complete);
+        }
+        let mut recent = current.take().map(|(_, older)| older.recent).unwrap_or_default();
+        if recent.len() == RECENT_BATCHES_MAX {
+            recent.remove(0);
+        }
+        recent.extend(to_batch(&entry));
+        let producer = Producer {
+            epoch: entry.producer_epoch,
+            coordinator_epoch: entry.coordinator_epoch,
+            last_timestamp: entry.timestamp,
+            transaction_start: entry.transaction_first_offset,
+            recent,
+        };
+        current = Some((entry.producer_id, producer));
+    })?;
+    current.into_iter().for_each(restore);
+    Ok(verdict)
+}
+
+/// The transactions that are open in a snapshot; `None` if it is damaged.
+pub(super) fn open_transactions(file: &dyn File) -> io::Result<Option<OpenTransactions>> {
+    let mut open = OpenTransactions::default();
+    let verdict = read_entries(file, |entry| {
+        if let Some(first_offset) = entry.transaction_first_offset {
+            open.add(entry.producer_id, first_offset);
+        }
+    })?;
+    Ok(verdict.ok().map(|()| open))
 }
 
 /// Only a marker was seen of a producer without an offset.
@@ -89,20 +175,22 @@ pub(super) struct SnapshotFiles {
     files: Arc<dyn FileSystem>,
     directory: PathBuf,
     offsets: BTreeSet<Offset>,
+    memory: Arc<ProducerMemory>,
 }
 
 impl SnapshotFiles {
-    /// Those among the names in a directory.
-    pub(super) fn among(
-        names: &BTreeSet<String>,
-        files: Arc<dyn FileSystem>,
-        directory: &Path,
-    ) -> Self {
+    /// Those among the names in the directory of the log that `args` opens.
+    pub(super) fn among(names: &BTreeSet<String>, args: &OpenLog) -> Self {
         let is_snapshot =
             |(name, base): &(&String, Offset)| **name == file_name(*base, FileKind::Snapshot);
         let named = names.iter().filter_map(|name| Some((name, base_of(name)?)));
         let offsets = named.filter(is_snapshot).map(|(_, base)| base).collect();
-        Self { files, directory: directory.to_owned(), offsets }
+        Self {
+            files: Arc::clone(&args.env.files),
+            directory: args.directory.clone(),
+            offsets,
+            memory: Arc::clone(args.tail_pool.producer_memory()),
+        }
     }
 
     /// Where the newest one is.
@@ -120,16 +208,17 @@ impl SnapshotFiles {
     ) -> io::Result<(Offset, Producers)> {
         while let Some(&offset) = self.offsets.range(..=at).next_back() {
             let path = self.path(offset);
-            let bytes = self.files.read(&path)?.unwrap_or_default();
-            match decode(&bytes, now, expiration_ms) {
-                Ok(producers) => return Ok((offset, producers)),
+            let file = self.files.open(&path, OpenMode::ReadOnly)?;
+            let mut producers = Producers::loading(&self.memory, now);
+            match read_producers(file.as_ref(), &mut producers, (now, expiration_ms))? {
+                Ok(()) => return Ok((offset, producers)),
                 Err(damage) => {
                     tracing::warn!(file = %path.display(), %damage, "a producer snapshot is removed");
                     self.remove(offset)?;
                 }
             }
         }
-        Ok((Offset::ZERO, Producers::default()))
+        Ok((Offset::ZERO, Producers::loading(&self.memory, now)))
     }
 
     /// Writes a snapshot at `at`, unless the log is empty.
@@ -143,7 +232,7 @@ impl SnapshotFiles {
             return Ok(());
         }
         let file = self.files.open(&self.path(at), OpenMode::CreateOrTruncate)?;
-        file.write_all_at(&encode(producers), 0)?;
+        write(file.as_ref(), producers, Batches::Newest)?;
         unsynced.files.push(file);
         self.offsets.insert(at);
         Ok(())

@@ -37,7 +37,8 @@ pub(super) fn check_tail(found: &FoundSegment) -> io::Result<Result<TailCheck, &
             last_time_entry: Timestamp::NONE,
         }));
     }
-    if !last_offset_entry_fits(segment, found.len)? {
+    if !last_offset_entry_fits(segment, found.len)? || segment.has_damaged_index() {
+        segment.files.report_index(FileKind::OffsetIndex, "its last entry points at no batch");
         return Ok(Err("the last entry of the offset index points at no batch"));
     }
     let last_times = last_time_entries(segment)?;
@@ -64,7 +65,12 @@ pub(super) fn check_tail(found: &FoundSegment) -> io::Result<Result<TailCheck, &
     if log_end == segment.base {
         return Ok(Err("it holds no batch where it should"));
     }
-    if !time_index_fits(&last_times, segment.base..log_end, largest.timestamp) {
+    if !time_index_fits(&last_times, segment.base..log_end, largest.timestamp)
+        || !segment.ends_with_largest(largest.timestamp, end)?
+    {
+        segment
+            .files
+            .report_index(FileKind::TimeIndex, "its last entry does not match the segment");
         return Ok(Err("the time index does not belong to it"));
     }
     Ok(Ok(TailCheck { end, log_end, largest, last_time_entry }))

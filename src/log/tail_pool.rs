@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::chunk::Memory;
+use super::producers::ProducerMemory;
 use crate::env::{ByteBudget, BytePermit, Pool};
 
 /// First chunk of a log in bytes: of many partitions most get a few records now and then.
@@ -28,6 +29,8 @@ const FREE_BYTES_MAX: usize = 16 << 20;
 pub struct TailPool {
     budget: Arc<ByteBudget>,
     free: Mutex<FreeChunks>,
+    /// Here because this is how every log of a broker gets at the budget.
+    producers: Arc<ProducerMemory>,
 }
 
 #[derive(Default)]
@@ -51,7 +54,16 @@ impl fmt::Debug for TailPool {
 impl TailPool {
     /// A pool that takes its memory from the tail cache's pool of `budget`.
     pub fn new(budget: Arc<ByteBudget>) -> Arc<Self> {
-        Arc::new(Self { budget: budget.pool(Pool::TailCache), free: Mutex::default() })
+        Arc::new(Self {
+            budget: budget.pool(Pool::TailCache),
+            free: Mutex::default(),
+            producers: ProducerMemory::new(&budget),
+        })
+    }
+
+    /// The memory of the producer state of the same logs.
+    pub(crate) fn producer_memory(&self) -> &Arc<ProducerMemory> {
+        &self.producers
     }
 
     /// Bytes held, lent or free.

@@ -4,7 +4,7 @@ use std::io;
 
 use super::access::Access;
 use super::batch_start::BatchStart;
-use super::segment::{FileKind, LargestTimestamp, Segment};
+use super::segment::{LargestTimestamp, Segment};
 use super::stored_records::first_record;
 use super::view::{LogView, OffsetAtTime, TimeQuery};
 use crate::types::{Offset, Timestamp};
@@ -41,11 +41,12 @@ impl LogView {
         segment: &Segment,
         time: Timestamp,
     ) -> io::Result<Option<OffsetAtTime>> {
-        let floor =
-            segment.index.time_floor(time, || segment.files.open_once(FileKind::TimeIndex))?;
-        let from = floor.map_or(segment.base, |entry| entry.offset).max(self.log_start);
-        let mut scan = segment.scan_from(from, self.len_of(number), Access::Blocking)?;
+        let len = self.len_of(number);
+        let from = segment.time_floor(time, len)?.max(self.log_start);
+        let mut scan = self.checked(number, segment.scan_from(from, len, Access::Blocking)?)?;
         while let Some(start) = scan.next()? {
+            let start = start
+                .inspect_err(|corrupt| segment.files.report_corruption(&corrupt.to_string()))?;
             if start.max_timestamp < time {
                 continue;
             }
@@ -82,10 +83,9 @@ impl LogView {
 
     /// Largest timestamp of segment number `number`.
     fn largest_of(&self, number: usize, segment: &Segment) -> io::Result<LargestTimestamp> {
-        if number == self.segments.sealed.len() {
-            return Ok(self.active_largest);
-        }
-        segment.largest_timestamp()
+        let is_active = number == self.segments.sealed.len();
+        let indexed = if is_active { self.active_largest } else { segment.largest_timestamp()? };
+        segment.verified_largest(indexed)
     }
 }
 

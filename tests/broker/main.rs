@@ -20,6 +20,7 @@ mod golden_transactions;
 mod group_transactions;
 mod groups;
 mod missing_logs;
+mod producer_memory;
 mod recovery;
 mod recreated_topics;
 mod retention;

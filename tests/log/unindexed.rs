@@ -164,9 +164,12 @@ fn readers_of_a_log_where_all_was_committed_here_ask_no_file() {
     }
     log.close().unwrap();
     assert!(log.active_base() > Offset::ZERO);
-    for log in [log, open(&args(&disk))] {
-        assert!(!log.view().may_have_aborted(Offset::ZERO));
-    }
+    assert!(!log.view().may_have_aborted(Offset::ZERO));
+    // After a start the empty indexes may have been emptied: they are verified, once.
+    let log = open(&args(&disk));
+    assert!(!log.view().may_have_aborted(log.view().log_end));
+    assert_eq!(aborted_at(&log, 0), [0; 0]);
+    assert!(reads_of(&disk, || aborted_at(&log, 0)) == 0 && !log.has_searched_indexes());
 }
 
 #[test]
@@ -206,7 +209,8 @@ fn no_index_is_written_of_a_damaged_segment() {
         let first = files(&disk, "log").into_iter().min().unwrap();
         disk.open(&first, OpenMode::Existing).unwrap().write_all_at(damage, second_batch).unwrap();
         let mut log = open(&args(&disk));
-        aborted_at(&log, 0);
+        let unknown = log.view().aborted_between(Offset::ZERO, Offset::new(1));
+        assert!(unknown.is_err(), "the damage hides how the transaction ended");
         log.close().unwrap();
         assert!(!files(&disk, "txnindex").contains(&first.with_extension("txnindex")));
     }

@@ -45,6 +45,8 @@ impl Partition {
         drop(appender);
         match &error {
             AppendError::Io(source) => self.fail("writing", source),
+            // Producer state is at its memory limit, which has its own warning and metric.
+            AppendError::NoRoom(source) if source.kind() == io::ErrorKind::OutOfMemory => {}
             AppendError::NoRoom(source) => {
                 self.directory().append_refused(&self.name(), source);
                 self.free_descriptors_after(source);

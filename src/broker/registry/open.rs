@@ -332,6 +332,7 @@ impl ClosedPartition {
             directory.fail(&error.to_string());
         }
         let log = opened?;
+        log.report_to(directory.health());
         self.look_for_lost_end(directory, log.view().log_end);
         Ok(log)
     }

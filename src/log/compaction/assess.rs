@@ -104,7 +104,8 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
             first_batch: Timestamp::NONE,
         };
         if dirty && settings.min_compaction_lag_ms > 0 {
-            segment_facts.largest = segment.largest_timestamp()?.timestamp;
+            segment_facts.largest =
+                segment.verified_largest(segment.largest_timestamp()?)?.timestamp;
         }
         if dirty && settings.max_compaction_lag_ms < i64::MAX {
             let first = segment.scan_once(segment.base, segment.sealed_len)?.next()?;

@@ -82,7 +82,7 @@ impl<'s> Output<'s> {
         let segment = self.segments.last_mut().expect("one is begun");
         match segment.write_aborted(entry) {
             Ok(()) => {
-                segment.keep_aborted(entry.last_offset);
+                segment.keep_aborted(entry);
                 Ok(())
             }
             Err(error) => Err(self.failed(error)),

@@ -35,7 +35,7 @@ pub struct CleaningSource {
 impl Log {
     /// What a cleaning of this log reads. Costs a few words for each producer.
     pub fn cleaning_source(&self) -> CleaningSource {
-        let producers = self.producers.sorted().into_iter().map(|(id, producer)| {
+        let producers = self.producers.sorted().map(|(id, producer)| {
             let last = match producer.recent.last() {
                 Some(batch) => LastRecord::Data(batch.last_offset),
                 None => LastRecord::Marker(producer.epoch),

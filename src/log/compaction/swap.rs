@@ -75,6 +75,7 @@ impl Log {
             self.delete_later(old, kinds, now)?;
         }
         for new in &replacement.new {
+            new.files.report_like(&self.segments.active.files);
             new.files.rename(&FileKind::OF_A_SEGMENT, Suffix::None)?;
         }
         Ok(())

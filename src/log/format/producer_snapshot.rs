@@ -10,8 +10,10 @@ use crate::log::batch::crc32c;
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const VERSION: i16 = 1;
-const HEADER_LEN: usize = 10;
-const ENTRY_LEN: usize = 46;
+/// Bytes before the first entry.
+pub(in crate::log) const HEADER_LEN: usize = 10;
+/// Bytes of an entry.
+pub(in crate::log) const ENTRY_LEN: usize = 46;
 
 /// One producer with one of its batches: the newest, unless another entry of the same producer follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,41 +65,92 @@ pub enum SnapshotDamage {
 
 /// Writes a snapshot.
 pub fn encode(producers: impl ExactSizeIterator<Item = ProducerEntry>) -> Vec<u8> {
-    let count = i32::try_from(producers.len()).expect("a partition has fewer than 2^31 producers");
+    let mut header = Header::new(producers.len());
     let mut bytes = Vec::with_capacity(HEADER_LEN + producers.len() * ENTRY_LEN);
-    bytes.extend_from_slice(&VERSION.to_be_bytes());
-    bytes.extend_from_slice(&[0; 4]);
-    bytes.extend_from_slice(&count.to_be_bytes());
+    bytes.resize(HEADER_LEN, 0);
     for producer in producers {
         push(&mut bytes, &producer);
     }
-    let crc = crc32c(&bytes[6..]);
-    bytes[2..6].copy_from_slice(&crc.to_be_bytes());
+    header.cover(&bytes[HEADER_LEN..]);
+    bytes[..HEADER_LEN].copy_from_slice(&header.encode());
     bytes
 }
 
 /// Reads a snapshot.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotDamage> {
-    let Some((header, rest)) = bytes.split_first_chunk::<HEADER_LEN>() else {
-        return Err(SnapshotDamage::TooShort(bytes.len()));
-    };
-    let version = i16::from_be_bytes(field(header, 0));
-    if version != VERSION {
-        return Err(SnapshotDamage::Version(version));
-    }
-    let (stored, computed) = (u32::from_be_bytes(field(header, 2)), crc32c(&bytes[6..]));
-    if stored != computed {
-        return Err(SnapshotDamage::Checksum { stored, computed });
-    }
-    let count = i32::from_be_bytes(field(header, 6));
-    let (entries, torn) = rest.as_chunks::<ENTRY_LEN>();
-    if usize::try_from(count) != Ok(entries.len()) || !torn.is_empty() {
-        return Err(SnapshotDamage::Count { count, bytes: rest.len() });
-    }
-    Ok(entries.iter().map(read).collect())
+    let mut header = Header::decode(bytes)?;
+    header.cover(&bytes[HEADER_LEN..]);
+    header.verify()?;
+    Ok(decode_entries(&bytes[HEADER_LEN..]).collect())
 }
 
-fn push(bytes: &mut Vec<u8>, producer: &ProducerEntry) {
+/// The header of a snapshot that is written or read piece by piece.
+#[derive(Debug)]
+pub(in crate::log) struct Header {
+    count: i32,
+    stored_checksum: u32,
+    checksum: u32,
+    entry_bytes: usize,
+}
+
+impl Header {
+    /// For a snapshot of `count` entries.
+    pub(in crate::log) fn new(count: usize) -> Self {
+        let count = i32::try_from(count).expect("a partition has fewer than 2^31 producers");
+        Self { count, stored_checksum: 0, checksum: crc32c(&count.to_be_bytes()), entry_bytes: 0 }
+    }
+
+    /// From the first bytes of a snapshot.
+    pub(in crate::log) fn decode(bytes: &[u8]) -> Result<Self, SnapshotDamage> {
+        let header =
+            bytes.first_chunk::<HEADER_LEN>().ok_or(SnapshotDamage::TooShort(bytes.len()))?;
+        let version = i16::from_be_bytes(field(header, 0));
+        if version != VERSION {
+            return Err(SnapshotDamage::Version(version));
+        }
+        Ok(Self {
+            count: i32::from_be_bytes(field(header, 6)),
+            stored_checksum: u32::from_be_bytes(field(header, 2)),
+            checksum: crc32c(&header[6..]),
+            entry_bytes: 0,
+        })
+    }
+
+    /// Takes in the next bytes after the header.
+    pub(in crate::log) fn cover(&mut self, entries: &[u8]) {
+        self.checksum = ::crc32c::crc32c_append(self.checksum, entries);
+        self.entry_bytes += entries.len();
+    }
+
+    /// Once all entries are covered.
+    pub(in crate::log) fn encode(&self) -> [u8; HEADER_LEN] {
+        let mut bytes = [0; HEADER_LEN];
+        bytes[..2].copy_from_slice(&VERSION.to_be_bytes());
+        bytes[2..6].copy_from_slice(&self.checksum.to_be_bytes());
+        bytes[6..].copy_from_slice(&self.count.to_be_bytes());
+        bytes
+    }
+
+    /// Once all of the file is covered.
+    pub(in crate::log) fn verify(&self) -> Result<(), SnapshotDamage> {
+        let Self { count, stored_checksum: stored, checksum: computed, entry_bytes: bytes } = *self;
+        if stored != computed {
+            return Err(SnapshotDamage::Checksum { stored, computed });
+        }
+        if usize::try_from(count) != Ok(bytes / ENTRY_LEN) || !bytes.is_multiple_of(ENTRY_LEN) {
+            return Err(SnapshotDamage::Count { count, bytes });
+        }
+        Ok(())
+    }
+}
+
+/// The whole entries in `bytes`.
+pub(in crate::log) fn decode_entries(bytes: &[u8]) -> impl Iterator<Item = ProducerEntry> {
+    bytes.as_chunks::<ENTRY_LEN>().0.iter().map(read)
+}
+
+/// Appends one entry.
+pub(in crate::log) fn push(bytes: &mut Vec<u8>, producer: &ProducerEntry) {
     let transaction = producer.transaction_first_offset.unwrap_or(Offset::NONE);
     bytes.extend_from_slice(&producer.producer_id.get().to_be_bytes());
     bytes.extend_from_slice(&producer.producer_epoch.get().to_be_bytes());
