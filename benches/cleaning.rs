@@ -2,7 +2,11 @@
 //!
 //! ```text
 //! cargo bench --bench cleaning -- --mib 1024
+//! cargo bench --bench cleaning -- --keys 10000000 --rounds 1
 //! ```
+//!
+//! `--keys` writes that many records, each with a key of its own, and gives the cleaner the memory that it has at the default
+//! `highwater.memory.bytes`.
 //!
 //! Not a criterion bench: one round moves more than a cache holds, and the copy beside it takes the drift of the machine out.
 //! Both figures are bytes read and written for each second; both end with a sync.
@@ -43,6 +47,8 @@ const RECORDS_PER_KEY: u64 = 10;
 const SEGMENT_BYTES: i32 = 128 << 20;
 /// The defaults of `log.cleaner.dedupe.buffer.size` and of a thread's half of `log.cleaner.io.buffer.size`.
 const MAP_BYTES: usize = 128 << 20;
+/// The cleaner's pool at the default `highwater.memory.bytes`; the map gets five eighths of it.
+const DEFAULT_POOL_BYTES: usize = 64 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 
@@ -62,7 +68,11 @@ fn main() {
         let directory = tempfile::tempdir_in(".").expect("a directory for the data");
         let path = directory.path().join("t-0");
         let mut log = open(&path);
-        fill(&mut log, mib << 20, codec);
+        fill(
+            &mut log,
+            option("--keys").map_or(mib << 20, |keys| keys * RECORD_BYTES as u64),
+            codec,
+        );
         sync(&mut log);
         let (copied, copy) = cost(|| copy(&path, &directory.path().join("copy")));
         let copied = copied.expect("the disk works");
@@ -148,11 +158,12 @@ fn fill(log: &mut Log, bytes: u64, codec: Codec) {
     let keys = bytes / RECORD_BYTES as u64 / RECORDS_PER_KEY;
     let template =
         BatchTemplate { compression: Compression::default_of(codec), ..BatchTemplate::default() };
-    let mut written = 0;
+    let (mut written, are_distinct) = (0, option("--keys").is_some());
     while written < bytes {
         let mut builder = BatchBuilder::new(template);
         for _ in 0..BATCH_RECORDS {
-            let key = format!("{:0KEY_BYTES$}", random.next_u64() % keys);
+            let key = if are_distinct { written } else { random.next_u64() % keys };
+            let key = format!("{key:0KEY_BYTES$}");
             let mut value = [0; RECORD_BYTES - KEY_BYTES];
             value.chunks_mut(8).for_each(|word| {
                 word.copy_from_slice(&random.next_u64().to_le_bytes()[..word.len()]);
@@ -163,7 +174,9 @@ fn fill(log: &mut Log, bytes: u64, codec: Codec) {
         append(log, &builder.build().expect("a small batch"));
     }
     // Sealed by the first batch that does not fit.
+    log.set_settings(Arc::new(TopicSettings { segment_bytes: 1, ..settings() }));
     append(log, &builder_of_one().build().expect("a small batch"));
+    log.set_settings(Arc::new(settings()));
 }
 
 fn builder_of_one() -> BatchBuilder {
@@ -189,14 +202,17 @@ fn sync(log: &mut Log) {
 }
 
 fn clean(log: &mut Log) -> Tally {
+    let (bytes_max, budget) = match option("--keys") {
+        Some(_) => (DEFAULT_POOL_BYTES / 8 * 5, ByteBudget::new(DEFAULT_POOL_BYTES)),
+        None => (MAP_BYTES, ByteBudget::new(1 << 30)),
+    };
     let standing = Standing { checkpoint: None, settled: log.view().log_end, now: NOW };
-    let assessment = assess(log.view(), &settings(), &standing).expect("readable");
-    let keys = KeyMapLimits { bytes_max: MAP_BYTES, load_factor: 0.9 };
+    let range = assess(log.view(), &settings(), &standing).expect("readable").range;
+    let keys = KeyMapLimits { bytes_max, load_factor: 0.9 };
     let limits = CleaningLimits { keys, buffer_bytes: BUFFER_BYTES };
-    let budget = ByteBudget::new(1 << 30);
     let source = log.cleaning_source();
-    let mut round =
-        Round::begin(source, assessment.range, limits, &budget, &NoPace).expect("the disk works");
+    let mut round = Round::begin(source, range, limits, &budget, &NoPace).expect("the disk works");
+    assert_eq!(round.end(), range.to, "one round cleans all of it");
     while let Some(replacement) = round.next(&NoPace).expect("the disk works") {
         log.replace(&replacement, NOW).expect("nothing was deleted");
     }

@@ -12,7 +12,7 @@ use crate::broker::agenda::{Agenda, Job};
 use crate::broker::partition::Partition;
 use crate::broker::registry::PartitionRegistry;
 use crate::config::CleanerSettings;
-use crate::env::{ByteBudget, Env, lower_thread_priority};
+use crate::env::{ByteBudget, Env, Pool, lower_thread_priority};
 use crate::log::compaction::{
     Assessment, CleanError, CleaningLimits, KeyMapLimits, ReplaceError, Replacement, Round,
     Standing, Tally, assess,
@@ -21,8 +21,9 @@ use crate::observe::{CleaningFailure, Metrics};
 use crate::storage::Checkpoint;
 use crate::types::Offset;
 
-/// Share of the byte budget that the maps of all threads may take together: one in so many bytes.
-const BUDGET_SHARE: usize = 4;
+/// Eighths of the cleaner's pool that the maps of all threads may take together. The rest is for a
+/// map's previous slots while it grows, and for the bits of superseded records.
+const MAP_EIGHTHS: usize = 5;
 
 /// Most bytes of one read or write of a log, whatever `log.cleaner.io.buffer.size` allows: on most systems a thread that wakes up
 /// meanwhile on the same processor waits until the system call is over.
@@ -51,7 +52,7 @@ impl CleaningTools {
             env: env.clone(),
             registry: Arc::clone(registry),
             agenda: Arc::clone(agenda),
-            budget: Arc::clone(budget),
+            budget: budget.pool(Pool::Cleaner),
             metrics: Arc::clone(metrics),
             throttle: Throttle::new(Arc::clone(&env.clock)),
         }
@@ -64,7 +65,7 @@ impl CleaningTools {
 
     fn limits(&self, settings: &CleanerSettings) -> CleaningLimits {
         let threads = settings.threads.max(1);
-        let share = self.budget.limit_bytes() / BUDGET_SHARE;
+        let share = self.budget.limit_bytes() / 8 * MAP_EIGHTHS;
         CleaningLimits {
             keys: KeyMapLimits {
                 bytes_max: settings.dedupe_buffer_bytes.min(share) / threads,

@@ -22,13 +22,14 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "What happened to a compacted log is looked at after this time, together with what came meanwhile.";
     "log.cleaner.dedupe.buffer.size": Long = "134217728", ANY, Medium, cluster_wide, acts
         => "Memory for the maps of keys of all cleaner threads. It is taken as keys come and given back after each \
-            log, counts against highwater.memory.bytes and is at most a quarter of that.";
+            log, counts against highwater.memory.bytes and is at most 5/32 of that. The keys of a log that has \
+            more go through a temporary file of 24 bytes for each record.";
     "log.cleaner.delete.retention.ms": Long = "86400000", at_least(0), Medium, cluster_wide, acts
         => "How long a tombstone stays readable after what it deletes is gone, unless the topic says otherwise.";
     "log.cleaner.enable": Boolean = "true", ANY, Medium, read_only, acts
         => "Whether compacted topics are compacted.";
     "log.cleaner.io.buffer.load.factor": Double = "0.9", ANY, Medium, cluster_wide, acts
-        => "Fullest that a map of keys gets. A log with more keys is cleaned in several passes.";
+        => "Fullest that a map of keys gets.";
     "log.cleaner.io.buffer.size": Int = "524288", at_least(0), Medium, cluster_wide, acts
         => "Memory for reading and writing in all cleaner threads.";
     "log.cleaner.io.max.bytes.per.second": Double = "1.7976931348623157E308", ANY, Medium, cluster_wide, acts
@@ -105,7 +106,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "Deleted segments and topics keep their files, renamed, for this time.";
     "max.decompressed.message.bytes": Int = "2147483639", between(1, 2147483639), Medium, cluster_wide, acts
         => "Largest record of a compressed batch from a producer, decompressed. What is stored stays readable if it is \
-            lowered. A whole batch may decompress to 128 times max.message.bytes, and to 16 MiB in any case.";
+            lowered. A whole batch may decompress to 2 GiB; in a compacted topic to 128 times max.message.bytes, \
+            and to 256 MiB in any case.";
     "message.max.bytes": Int = "1048588", at_least(0), High, cluster_wide, acts
         => "Largest batch of records, as compressed, unless the topic says otherwise.";
     "num.recovery.threads.per.data.dir": Int = "2", at_least(1), High, cluster_wide, acts

@@ -57,7 +57,8 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
             next append, and the log is cleaned whatever share of it is dirty.";
     "max.decompressed.message.bytes": Int = "2147483639", between(1, 2147483639), Medium, ["max.decompressed.message.bytes"], acts
         => "Largest record of a compressed batch from a producer, decompressed. What is stored stays readable if it is \
-            lowered. A whole batch may decompress to 128 times max.message.bytes, and to 16 MiB in any case.";
+            lowered. A whole batch may decompress to 2 GiB; in a compacted topic to 128 times max.message.bytes, \
+            and to 256 MiB in any case.";
     "max.message.bytes": Int = "1048588", at_least(0), Medium, ["message.max.bytes"], acts
         => "Largest batch of records, as compressed.";
     "message.timestamp.after.max.ms": Long = "3600000", at_least(0), Medium, ["log.message.timestamp.after.max.ms"], acts

@@ -15,6 +15,7 @@
 use super::key_map::{KEYS_AT_A_TIME, KeyHash, KeyMap};
 use super::last_records::LastRecords;
 use super::rewrite::{self, rewrite_batch, rewrite_messages};
+use super::spill::NumberedRecords;
 use super::superseded::Superseded;
 use super::transactions::{MarkerFate, Transactions};
 use crate::log::batch::{BatchHeader, HEADER_LEN};
@@ -86,6 +87,8 @@ pub(super) struct Filter<'r> {
     records: Vec<Candidate>,
     kept: Vec<bool>,
     tally: &'r mut Tally,
+    /// Set where the keys did not fit the map. Every record of the log must then pass in order.
+    numbered: Option<&'r mut NumberedRecords>,
 }
 
 /// A record as the rules look at it.
@@ -109,7 +112,12 @@ impl<'r> Filter<'r> {
         transactions: &'r mut Transactions,
         tally: &'r mut Tally,
     ) -> Self {
-        Self { rules, transactions, records: Vec::new(), kept: Vec::new(), tally }
+        Self { rules, transactions, records: Vec::new(), kept: Vec::new(), tally, numbered: None }
+    }
+
+    /// Goes by `numbered`, if there is one, rather than by the map.
+    pub(super) fn with_numbered(self, numbered: Option<&'r mut NumberedRecords>) -> Self {
+        Self { numbered, ..self }
     }
 
     /// As [`Transactions::announce`].
@@ -150,6 +158,7 @@ impl<'r> Filter<'r> {
         batch: &StoredBatch<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), BatchProblem> {
+        let first_number = self.advance(header.records_count.unsigned_abs().into());
         let is_aborted = self.transactions.pass_data(header);
         if !is_aborted && self.rules.supersede_all_of(header) {
             // Its checksum was looked at when its keys were mapped, and nothing of it is written anew.
@@ -167,7 +176,7 @@ impl<'r> Filter<'r> {
             out.extend_from_slice(batch.bytes());
             return Ok(());
         }
-        let found = self.look_at_records(header, batch)?;
+        let found = self.look_at_records(header, batch, first_number)?;
         self.count(header.records_count, found.kept as i32);
         if found.kept == 0 {
             self.finish_empty(header, out);
@@ -215,7 +224,8 @@ impl<'r> Filter<'r> {
         self.records.clear();
         let candidates = messages.iter().map(|m| self.rules.candidate(m.offset, m.key, m.value));
         self.records.extend(candidates);
-        let found = self.judge(self.rules.keep_legacy_tombstones);
+        let first_number = self.advance(self.records.len() as u64);
+        let found = self.judge(first_number, self.rules.keep_legacy_tombstones);
         self.count(self.kept.len() as i32, found.kept as i32);
         if batch.last_offset() >= self.rules.clean_end && found.kept == self.kept.len() {
             out.extend_from_slice(batch.bytes());
@@ -230,6 +240,7 @@ impl<'r> Filter<'r> {
         &mut self,
         header: &BatchHeader,
         batch: &StoredBatch<'_>,
+        first_number: u64,
     ) -> Result<Found, ReadRecordError> {
         let records = &batch.bytes()[HEADER_LEN..];
         let keep_tombstones = header.delete_horizon().is_none_or(|due| self.rules.now < due);
@@ -242,7 +253,7 @@ impl<'r> Filter<'r> {
             let offset = record.offset(header);
             candidates.push(rules.candidate(offset, record.key, record.value));
         })?;
-        Ok(self.judge(keep_tombstones))
+        Ok(self.judge(first_number, keep_tombstones))
     }
 
     /// Says of each record of a batch whether it stays, where its offset tells whether there is a newer one.
@@ -266,8 +277,19 @@ impl<'r> Filter<'r> {
         Ok(found)
     }
 
+    /// The number of the first of the next `count` records.
+    fn advance(&mut self, count: u64) -> u64 {
+        self.numbered.as_mut().map_or(0, |numbered| numbered.advance(count))
+    }
+
     /// Says of each record whether it stays.
-    fn judge(&mut self, keep_tombstones: bool) -> Found {
+    fn judge(&mut self, first_number: u64, keep_tombstones: bool) -> Found {
+        if let Some(numbered) = &self.numbered {
+            for (number, record) in (first_number..).zip(&mut self.records) {
+                // Without its key it goes, as the map would have it.
+                record.key.take_if(|_| numbered.is_superseded(number));
+            }
+        }
         self.kept.clear();
         let mut found = Found::default();
         for records in self.records.chunks(KEYS_AT_A_TIME) {

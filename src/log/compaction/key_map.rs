@@ -38,6 +38,22 @@ pub struct KeyMapLimits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyHash([u64; 2]);
 
+impl KeyHash {
+    /// One of `buckets`, chosen by other bits than those that choose a slot.
+    pub(super) fn bucket(self, buckets: usize) -> usize {
+        (self.0[1] % buckets as u64) as usize
+    }
+
+    /// Both words, little-endian.
+    pub(super) fn to_bytes(self) -> [u8; 16] {
+        (u128::from(self.0[1]) << 64 | u128::from(self.0[0])).to_le_bytes()
+    }
+
+    pub(super) fn from_words(words: [u64; 2]) -> Self {
+        Self(words)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     hash: KeyHash,
@@ -87,6 +103,12 @@ impl KeyMap {
     /// Bytes of memory.
     pub(super) fn bytes(&self) -> usize {
         self.slots.len() * SLOT_BYTES
+    }
+
+    /// Forgets all keys and keeps the memory.
+    pub(super) fn clear(&mut self) {
+        self.slots.fill(Slot::default());
+        self.used = 0;
     }
 
     /// What stands for `key` in this map.
@@ -179,7 +201,9 @@ impl KeyMap {
 
     fn grow(&mut self) -> Result<(), Full> {
         let slots_max = self.limits.bytes_max / SLOT_BYTES;
-        let len = (self.slots.len() * 2).max(SLOTS_MIN).min(slots_max);
+        // Old and new slots are held together, so the last step is from half the size or less.
+        let doubled = (self.slots.len() * 2).max(SLOTS_MIN);
+        let len = if doubled > slots_max / 2 { slots_max } else { doubled };
         if len <= self.slots.len() {
             return Err(Full::Limit);
         }

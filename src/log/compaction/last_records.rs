@@ -1,13 +1,11 @@
 //! The batches from which the state of producers is known, so that a recovery finds it again (Kafka's `LastRecord`).
 
-use std::collections::HashMap;
-
 use crate::log::batch::BatchHeader;
 use crate::types::{Offset, ProducerEpoch, ProducerId};
 
-/// Of each producer that a log remembers, where its newest batch lies.
+/// Of each producer that a log remembers, where its newest batch lies; ordered by id.
 #[derive(Clone, Debug, Default)]
-pub struct LastRecords(HashMap<ProducerId, LastRecord>);
+pub struct LastRecords(Vec<(ProducerId, LastRecord)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum LastRecord {
@@ -18,10 +16,16 @@ pub(in crate::log) enum LastRecord {
 }
 
 impl LastRecords {
+    /// Bytes of memory.
+    pub(super) fn bytes(&self) -> usize {
+        size_of_val(self.0.as_slice())
+    }
+
     /// Is the state of a producer known from this batch?
     pub(super) fn need(&self, header: &BatchHeader) -> bool {
+        let at = self.0.binary_search_by_key(&header.producer_id, |(id, _)| *id);
         header.has_producer_id()
-            && match self.0.get(&header.producer_id) {
+            && match at.ok().map(|at| &self.0[at].1) {
                 Some(LastRecord::Data(offset)) => header.last_offset() == *offset,
                 Some(LastRecord::Marker(epoch)) => {
                     header.is_control() && header.producer_epoch == *epoch
@@ -33,6 +37,9 @@ impl LastRecords {
 
 impl FromIterator<(ProducerId, LastRecord)> for LastRecords {
     fn from_iter<I: IntoIterator<Item = (ProducerId, LastRecord)>>(records: I) -> Self {
-        Self(records.into_iter().collect())
+        let mut records: Vec<_> = records.into_iter().collect();
+        records.sort_unstable_by_key(|(id, _)| *id);
+        records.shrink_to_fit();
+        Self(records)
     }
 }

@@ -2,28 +2,46 @@
 
 use super::key_map::{Full, KEYS_AT_A_TIME, KeyHash, KeyMap};
 use super::source::{CleaningSource, SegmentScan};
+use super::spill::Spill;
 use super::superseded::Superseded;
 use super::transactions::Transactions;
 use super::{CleanError, DirtyRange, Pace};
 use crate::log::batch::{BatchHeader, HEADER_LEN};
+use crate::log::check::compacted_bytes_max;
 use crate::log::legacy::LegacyMessages;
 use crate::log::marker::read_marker;
-use crate::log::reader::{STORED_BYTES_MAX, each_record};
+use crate::log::reader::each_record;
 use crate::log::record::Record;
 use crate::log::scan::StoredBatch;
 use crate::log::segment::Segment;
 use crate::types::Offset;
 
-/// Fills the map.
+/// Fills the map, or the temporary file in its place.
 pub(super) struct Mapping<'m> {
     pub(super) source: &'m CleaningSource,
     pub(super) range: DirtyRange,
     pub(super) keys: &'m mut KeyMap,
-    pub(super) superseded: &'m mut Superseded,
+    pub(super) target: Target<'m>,
     pub(super) read_bytes: usize,
     pub(super) pace: &'m dyn Pace,
     /// Keys of one batch; here for its memory.
-    pub(super) found: Vec<(KeyHash, Offset)>,
+    pub(super) found: Vec<FoundKey>,
+}
+
+/// Where the keys go.
+pub(super) enum Target<'m> {
+    /// Into the map; what they supersede is marked here.
+    Map(&'m mut Superseded),
+    /// Into the file. The map only hashes them.
+    Spill(&'m mut Spill),
+}
+
+/// The key of one record.
+pub(super) struct FoundKey {
+    hash: KeyHash,
+    offset: Offset,
+    /// Of the record in its batch.
+    index: u32,
 }
 
 /// The map got full within a batch.
@@ -68,71 +86,101 @@ impl Mapping<'_> {
         loop {
             let Some(batch) = scan.next()? else { return Ok(None) };
             let (len, last_offset) = (batch.bytes().len(), batch.last_offset());
-            self.pace.has_read(len as u64);
+            if matches!(self.target, Target::Map(_)) {
+                // Progress counts the dirty part once for this pass, however often it is tried.
+                self.pace.has_read(len as u64);
+            }
             self.pace.go_on(len as u64).map_err(|_| CleanError::Stopped)?;
             if let Err(damage) = batch.verify() {
                 return Err(scan.damaged(len, damage));
             }
             place.transactions.announce(aborted.due_at(&batch)?);
-            let stopped = match batch.header() {
-                None => self.map_messages(&batch),
+            self.found.clear();
+            let records = match batch.header() {
+                None => self.find_in_messages(&batch),
                 Some(header) if header.is_control() => {
                     let marker = read_marker(&header, batch.bytes());
                     place.transactions.pass_control(&header, marker);
-                    Ok(None)
+                    Ok(0)
                 }
-                Some(header) if place.transactions.pass_data(&header) => Ok(None),
-                Some(header) => self.map_records(&header, &batch),
+                Some(header) if place.transactions.pass_data(&header) => {
+                    Ok(header.records_count.unsigned_abs())
+                }
+                Some(header) => self.find_in_records(&header, &batch),
             };
-            match stopped {
-                Ok(None) => place.end = place.end.max(last_offset.plus(1)),
-                Ok(stopped) => return Ok(stopped),
-                Err(reason) => return Err(scan.damaged(len, reason)),
+            let records = records.map_err(|reason| scan.damaged(len, reason))?;
+            if let Err(full) = self.put_found(records)? {
+                return Ok(Some(Stopped(full)));
             }
+            place.end = place.end.max(last_offset.plus(1));
         }
     }
 
-    fn map_records(
+    /// Returns the number of records.
+    fn find_in_records(
         &mut self,
         header: &BatchHeader,
         batch: &StoredBatch<'_>,
-    ) -> Result<Option<Stopped>, String> {
-        let records = &batch.bytes()[HEADER_LEN..];
-        self.found.clear();
-        let found = |record: &Record<'_>| self.found(record.offset(header), record.key);
-        each_record(header, records, STORED_BYTES_MAX, found)
-            .map_err(|problem| problem.to_string())?;
-        Ok(self.put_found().err().map(Stopped))
+    ) -> Result<u32, String> {
+        let (records, mut count) = (&batch.bytes()[HEADER_LEN..], 0);
+        let bytes_max = compacted_bytes_max(&self.source.settings);
+        let found = |record: &Record<'_>| {
+            self.found(record.offset(header), count, record.key);
+            count += 1;
+        };
+        each_record(header, records, bytes_max, found).map_err(|problem| problem.to_string())?;
+        Ok(count)
     }
 
-    fn map_messages(&mut self, batch: &StoredBatch<'_>) -> Result<Option<Stopped>, String> {
+    /// Returns the number of messages.
+    fn find_in_messages(&mut self, batch: &StoredBatch<'_>) -> Result<u32, String> {
+        let bytes_max = compacted_bytes_max(&self.source.settings);
         let messages =
-            LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(|problem| problem.to_string())?;
-        self.found.clear();
+            LegacyMessages::read(batch, bytes_max).map_err(|problem| problem.to_string())?;
+        let mut count = 0;
         for message in messages.iter() {
-            self.found(message.offset, message.key);
+            self.found(message.offset, count, message.key);
+            count += 1;
         }
-        Ok(self.put_found().err().map(Stopped))
+        Ok(count)
     }
 
     #[inline]
-    fn found(&mut self, offset: Offset, key: Option<&[u8]>) {
+    fn found(&mut self, offset: Offset, index: u32, key: Option<&[u8]>) {
         if let Some(key) = key
             && offset >= self.range.from
         {
-            self.found.push((self.keys.hash(key), offset));
+            self.found.push(FoundKey { hash: self.keys.hash(key), offset, index });
         }
     }
 
-    fn put_found(&mut self) -> Result<(), Full> {
-        for found in self.found.chunks(KEYS_AT_A_TIME) {
-            self.keys.fetch(found.iter().map(|(hash, _)| *hash));
-            for (hash, offset) in found {
-                if let Some(older) = self.keys.put(*hash, *offset)? {
-                    self.superseded.mark(older);
+    /// Hands on the keys of a batch of `records` records.
+    fn put_found(&mut self, records: u32) -> Result<Result<(), Full>, CleanError> {
+        match &mut self.target {
+            Target::Map(superseded) => Ok(put_in_map(&self.found, self.keys, superseded)),
+            Target::Spill(spill) => match spill.number(records.into()) {
+                Ok(first) => {
+                    let put = |key: &FoundKey| spill.put(key.hash, first + u64::from(key.index));
+                    self.found.iter().try_for_each(put).map(Ok).map_err(CleanError::of_write)
                 }
+                Err(full) => Ok(Err(full)),
+            },
+        }
+    }
+}
+
+fn put_in_map(
+    found: &[FoundKey],
+    keys: &mut KeyMap,
+    superseded: &mut Superseded,
+) -> Result<(), Full> {
+    for found in found.chunks(KEYS_AT_A_TIME) {
+        keys.fetch(found.iter().map(|key| key.hash));
+        for key in found {
+            if let Some(older) = keys.put(key.hash, key.offset)? {
+                superseded.mark(older);
             }
         }
-        Ok(())
     }
+    Ok(())
 }

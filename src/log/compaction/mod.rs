@@ -1,7 +1,8 @@
 //! Compaction: of each key only the newest record stays (Kafka's `LogCleaner`).
 //!
 //! 1. [`assess()`] says what of a log is dirty, what may be cleaned now, and whether that is worth it.
-//! 2. [`Round::begin`] reads the dirty part into a map of keys to their newest offsets.
+//! 2. [`Round::begin`] reads the dirty part into a map of keys to their newest offsets. If the
+//!    keys do not fit, it sorts them out through a temporary file instead (`spill`).
 //! 3. [`Round::next`] writes the segments anew, a group of them at a time, without what the map shows to be old.
 //! 4. [`Log::replace`](super::Log::replace) puts each group into the log.
 //! 5. [`Round::end`] then goes into `cleaner-offset-checkpoint`.
@@ -15,10 +16,12 @@ mod groups;
 mod key_map;
 mod last_records;
 mod mapping;
+mod newest;
 mod output;
 mod rewrite;
 mod round;
 mod source;
+mod spill;
 mod superseded;
 mod swap;
 mod transactions;

@@ -8,21 +8,15 @@ use std::sync::Arc;
 
 use super::filter::{Filter, Rules, Tally};
 use super::groups::{SegmentSize, group};
-use super::key_map::KeyMap;
-use super::mapping::Mapping;
+use super::newest::{FirstPass, Newest};
 use super::output::Output;
 use super::source::{CleaningSource, SegmentScan};
-use super::superseded::Superseded;
 use super::swap::Replacement;
 use super::transactions::Transactions;
 use super::{CleanError, CleaningLimits, DirtyRange, Pace};
-use crate::env::ByteBudget;
+use crate::env::{ByteBudget, BytePermit};
 use crate::log::segment::Segment;
 use crate::types::{Offset, Timestamp};
-
-/// Bytes of the bits of superseded records beside those of the map: one for so many. A map of 128 MiB, which is full at five
-/// million keys, has bits for 67 million records beside it.
-const BITS_SHARE: usize = 16;
 
 /// A cleaning in progress.
 #[derive(Debug)]
@@ -30,10 +24,9 @@ pub struct Round {
     source: CleaningSource,
     range: DirtyRange,
     limits: CleaningLimits,
-    keys: KeyMap,
-    superseded: Superseded,
-    /// Everything below it is clean once the round is over.
-    end: Offset,
+    newest: Newest,
+    /// For the copy of the producers in `source`.
+    _producers_permit: Option<BytePermit>,
     now: Timestamp,
     /// Tombstones of magic 0 and 1 go from segments that are no younger.
     legacy_horizon: i64,
@@ -55,22 +48,12 @@ impl Round {
         pace: &dyn Pace,
     ) -> Result<Self, CleanError> {
         let now = source.env.clock.wall();
-        let seed = source.env.random.next_u64();
-        let mut keys = KeyMap::new(limits.keys, Arc::clone(budget), seed);
-        let read_bytes = limits.buffer_bytes;
-        let bits_max = limits.keys.bytes_max / BITS_SHARE;
-        let mut superseded = Superseded::new(range.from, bits_max, Arc::clone(budget));
-        let mapping = Mapping {
-            source: &source,
-            range,
-            keys: &mut keys,
-            superseded: &mut superseded,
-            read_bytes,
-            pace,
-            found: Vec::new(),
-        };
-        let end = mapping.run()?;
-        let segments = source.segments_between(Offset::ZERO, end);
+        let mut producers_permit = budget.try_take(0);
+        if let Some(permit) = &mut producers_permit {
+            permit.resize(source.producers.bytes());
+        }
+        let newest = FirstPass { source: &source, range, limits, budget, pace }.run()?;
+        let segments = source.segments_between(Offset::ZERO, newest.end);
         let sizes: Vec<SegmentSize> = segments.iter().map(to_size).collect();
         let groups = group(&sizes, &source.settings);
         let groups = groups.into_iter().map(|range| segments[range].to_vec()).collect();
@@ -79,9 +62,8 @@ impl Round {
             source,
             range,
             limits,
-            keys,
-            superseded,
-            end,
+            newest,
+            _producers_permit: producers_permit,
             now,
             groups,
             transactions: Transactions::default(),
@@ -102,13 +84,14 @@ impl Round {
                 now: self.now,
                 delete_retention_ms: self.source.settings.delete_retention_ms,
                 keep_legacy_tombstones: modified.get() > self.legacy_horizon,
-                clean_end: self.end,
+                clean_end: self.newest.end,
                 round_end: self.range.to,
-                keys: &self.keys,
-                superseded: &self.superseded,
+                keys: &self.newest.keys,
+                superseded: &self.newest.superseded,
                 producers: &self.source.producers,
             };
-            let filter = (rules, &mut self.transactions, &mut self.tally);
+            let filter = Filter::new(rules, &mut self.transactions, &mut self.tally)
+                .with_numbered(self.newest.numbered.as_mut());
             if let Err(error) = work.clean(segment, filter, &mut output) {
                 output.abandon();
                 return Err(error);
@@ -121,7 +104,7 @@ impl Round {
 
     /// First offset that is not clean once the round is over: what the cleaner's checkpoint then says.
     pub fn end(&self) -> Offset {
-        self.end
+        self.newest.end
     }
 
     /// What was read and what stayed so far.
@@ -131,7 +114,10 @@ impl Round {
 
     /// Keys in the map, and the bytes that it takes.
     pub fn map_size(&self) -> (usize, usize) {
-        (self.keys.len(), self.keys.bytes())
+        match &self.newest.numbered {
+            Some(numbered) => (numbered.keys, numbered.bytes()),
+            None => (self.newest.keys.len(), self.newest.keys.bytes()),
+        }
     }
 }
 
@@ -146,11 +132,10 @@ impl SegmentWork<'_> {
     fn clean(
         &self,
         (segment, end): &Sealed,
-        (rules, transactions, tally): (Rules<'_>, &mut Transactions, &mut Tally),
+        mut filter: Filter<'_>,
         output: &mut Output<'_>,
     ) -> Result<(), CleanError> {
         let mut ahead = self.source.aborted_in(segment.base..*end);
-        let mut filter = Filter::new(rules, transactions, tally);
         let mut scan =
             SegmentScan::begin(self.source, segment, *end, segment.base, self.limits.buffer_bytes)?;
         let mut kept = Vec::new();

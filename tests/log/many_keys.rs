@@ -1,0 +1,157 @@
+//! Compaction of more keys than the map holds, and of logs whose transaction index is damaged.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::path::Path;
+
+use highwater::config::{CleanupPolicy, TopicSettings};
+use highwater::env::{ByteBudget, FileSystem, OpenMode, Random, SeededRandom};
+use highwater::log::Isolation::{ReadCommitted, ReadUncommitted};
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
+use highwater::log::compaction::{CleaningLimits, DirtyRange, KeyMapLimits, Pace, Round, Stop};
+use highwater::log::{Log, OpenLog};
+use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+
+use crate::support::batches::{checked, marker};
+use crate::support::consumer::consume;
+use crate::support::logs::{NOW, open, open_args};
+use crate::support::simulated_disk::SimulatedDisk;
+
+/// The least with which keys are spilled; the map then holds 39,321 of them.
+const MAP_BYTES: usize = 1 << 20;
+
+/// Counts the bytes that the cleaner reads and writes.
+#[derive(Debug, Default)]
+struct Moved(Cell<u64>);
+
+impl Pace for Moved {
+    fn go_on(&self, bytes: u64) -> Result<(), Stop> {
+        self.0.set(self.0.get() + bytes);
+        Ok(())
+    }
+}
+
+/// A log, and the newest committed offset of each key.
+struct Keyed {
+    disk: SimulatedDisk,
+    args: OpenLog,
+    log: Log,
+    newest: HashMap<u32, i64>,
+    transactions: i64,
+}
+
+impl Keyed {
+    fn new() -> Self {
+        let disk = SimulatedDisk::new();
+        let cleanup_policy = CleanupPolicy { compact: true, delete: false };
+        let settings =
+            TopicSettings { cleanup_policy, segment_bytes: 200_000, ..Default::default() };
+        let args = open_args(&disk.env(1), Path::new("/data/t-0"), settings);
+        Self { log: open(&args), disk, args, newest: HashMap::new(), transactions: 0 }
+    }
+
+    /// Transactions of one batch of 500 records; every fifth is aborted.
+    fn write(&mut self, keys: &[u32]) {
+        for keys in keys.chunks(500) {
+            self.transactions += 1;
+            let (id, commits) = (self.transactions, self.transactions % 5 != 2);
+            let mut builder = BatchBuilder::new(BatchTemplate {
+                producer_id: ProducerId::new(id),
+                producer_epoch: ProducerEpoch::new(0),
+                base_sequence: 0,
+                transactional: true,
+                ..BatchTemplate::default()
+            });
+            keys.iter().for_each(|key| builder.append(NOW, Some(&key.to_be_bytes()), Some(b"v")));
+            let base = self.append(&builder.build().unwrap());
+            self.append(&marker(id, 0, commits, NOW.get()));
+            self.newest.extend(keys.iter().copied().zip(base..).filter(|_| commits));
+        }
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> i64 {
+        self.log.append(&checked(bytes), LeaderEpoch::new(0), NOW).unwrap().base_offset.get()
+    }
+
+    /// Puts all that was written into sealed segments.
+    fn seal(&mut self) {
+        let mut builder = BatchBuilder::new(BatchTemplate::default());
+        let key = u32::MAX - self.transactions as u32;
+        builder.append(NOW, Some(&key.to_be_bytes()), Some(&[0; 199_900]));
+        let offset = self.append(&builder.build().unwrap());
+        self.newest.insert(key, offset);
+    }
+
+    /// Cleans from `from` on in as many rounds as it takes; their number, and the bytes moved.
+    fn clean(&mut self, mut from: Offset) -> (usize, u64) {
+        let (to, pace, mut rounds) = (self.log.active_base(), Moved::default(), 0);
+        let keys = KeyMapLimits { bytes_max: MAP_BYTES, load_factor: 0.9 };
+        let limits = CleaningLimits { keys, buffer_bytes: 64 << 10 };
+        let budget = ByteBudget::new(MAP_BYTES * 8 / 5);
+        while from < to {
+            let (source, range) = (self.log.cleaning_source(), DirtyRange { from, to });
+            let mut round = Round::begin(source, range, limits, &budget, &pace).unwrap();
+            while let Some(replacement) = round.next(&pace).unwrap() {
+                self.log.replace(&replacement, NOW).unwrap();
+            }
+            (from, rounds) = (round.end(), rounds + 1);
+        }
+        assert_eq!(budget.used_bytes(), 0);
+        (rounds, pace.0.get())
+    }
+
+    fn assert_only_the_newest_stay(&self) {
+        let mut newest: Vec<i64> = self.newest.values().copied().collect();
+        newest.sort_unstable();
+        for isolation in [ReadUncommitted, ReadCommitted] {
+            assert!(consume(self.log.view(), isolation).offsets == newest, "{isolation:?}");
+        }
+    }
+}
+
+fn random_keys(count: usize, distinct: u64) -> Vec<u32> {
+    let random = SeededRandom::new(count as u64);
+    (0..count).map(|_| (random.next_u64() % distinct) as u32).collect()
+}
+
+#[test]
+fn keys_that_do_not_fit_the_map_are_cleaned_in_one_round_and_a_few_passes() {
+    let mut keyed = Keyed::new();
+    keyed.write(&random_keys(10_000, 200_000));
+    keyed.seal();
+    keyed.clean(Offset::ZERO);
+    let clean_end = keyed.log.active_base();
+    keyed.write(&random_keys(100_000, 200_000));
+    keyed.seal();
+    let log_bytes = keyed.log.view().size_bytes();
+    let (rounds, moved) = keyed.clean(clean_end);
+    assert_eq!(rounds, 1);
+    // Three reads and a write of the log at most, and a write and a read of 24 bytes a record.
+    assert!(moved <= 4 * log_bytes + 48 * 110_000, "{moved} bytes for a log of {log_bytes}");
+    keyed.assert_only_the_newest_stay();
+    assert!(!keyed.disk.all_files().iter().any(|file| file.ends_with("cleaner-keys.deleted")));
+}
+
+#[test]
+fn the_cleaner_does_not_believe_a_damaged_transaction_index() {
+    let harms: [fn(&mut Vec<u8>); 3] =
+        [Vec::clear, |bytes| bytes.truncate(34), |bytes| bytes[9] ^= 1];
+    for harm in harms {
+        let mut keyed = Keyed::new();
+        keyed.write(&random_keys(5_000, 2_000));
+        keyed.seal();
+        keyed.log.close().unwrap();
+        let index = Path::new("/data/t-0/00000000000000000000.txnindex");
+        let mut bytes = keyed.disk.read(index).unwrap().unwrap();
+        harm(&mut bytes);
+        keyed
+            .disk
+            .open(index, OpenMode::CreateOrTruncate)
+            .unwrap()
+            .write_all_at(&bytes, 0)
+            .unwrap();
+        keyed.log = open(&keyed.args);
+        keyed.clean(Offset::ZERO);
+        keyed.assert_only_the_newest_stay();
+    }
+}
