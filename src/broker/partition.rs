@@ -76,6 +76,8 @@ pub struct Partition {
     broken: AtomicBool,
     /// A reader may have opened files since the last look of housekeeping.
     was_read: AtomicBool,
+    /// The last read that failed met a corrupt batch.
+    read_corruption: AtomicBool,
     cleaning: CleaningState,
     sync_waits: Mutex<Vec<(Offset, Arc<SyncWait>)>>,
 }
@@ -204,6 +206,7 @@ impl Partition {
             retired: AtomicBool::new(false),
             was_read: AtomicBool::new(false),
             broken: AtomicBool::new(false),
+            read_corruption: AtomicBool::new(false),
             cleaning: CleaningState::new(cleaned_to),
             sync_waits: Mutex::new(Vec::new()),
         })

@@ -33,6 +33,11 @@ impl From<CorruptBatch> for io::Error {
     }
 }
 
+/// True if a read failed because it met a corrupt batch, which has then been logged.
+pub(crate) fn is_corrupt_batch(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<CorruptBatch>())
+}
+
 /// Whether offsets may be missing between two batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gaps {

@@ -80,10 +80,6 @@ impl SegmentFiles {
         problems.into_iter().map(|(kind, problem)| (self.subject(kind), problem)).collect()
     }
 
-    fn has_corruption(&self) -> bool {
-        self.findings.0.lock().problems.iter().any(|(kind, _)| *kind == FileKind::Log)
-    }
-
     /// `<partition>/<file>`.
     fn subject(&self, kind: FileKind) -> String {
         let path = self.path(kind);
@@ -128,14 +124,6 @@ impl Log {
 }
 
 impl LogView {
-    /// True if a read from `offset` on has met a corrupt batch, or may have. Never blocks.
-    pub(crate) fn is_known_corrupt(&self, offset: Offset) -> bool {
-        // After compaction the next batch may lie in the following segment.
-        let segments = if self.may_have_gaps { 2 } else { 1 };
-        let mut read = self.segments.holding(offset).take(segments);
-        read.any(|(_, segment)| segment.files.has_corruption())
-    }
-
     /// Compares all indexes with the batches, and describes each file that is damaged or was
     /// rebuilt when the log was opened. Reads every batch header; blocks.
     pub(crate) fn verify_side_files(&self) -> io::Result<Vec<String>> {

@@ -75,6 +75,7 @@ pub use check::{
     Admission, BatchRejection, BatchRules, CheckedBatch, Origin, begins_transactional, check_batch,
     check_batch_inline, check_form,
 };
+pub(crate) use checked_scan::is_corrupt_batch;
 pub use entries::{LogEntry, LogEntryKind};
 pub use joins::{JoinGuard, StaleEpoch};
 pub use log::{ActiveProducer, Log, SyncWork};

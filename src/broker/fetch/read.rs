@@ -294,7 +294,7 @@ pub(in crate::broker) fn read_failed(partition: &Partition, error: ReadError) ->
         ReadError::Io(_) if partition.is_retired() => FetchError::UnknownPartition,
         ReadError::Io(error) => {
             partition.free_descriptors_after(&error);
-            tracing::error!(partition = %partition.name(), %error, "reading a log failed");
+            partition.note_failed_read(&error);
             FetchError::Storage
         }
     }

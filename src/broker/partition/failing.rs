@@ -8,7 +8,7 @@ use parking_lot::MutexGuard;
 
 use super::{Appender, Partition, PartitionAppendError};
 use crate::env::{is_of_a_name, is_out_of_descriptors};
-use crate::log::AppendError;
+use crate::log::{AppendError, is_corrupt_batch};
 
 impl Partition {
     /// Ends every wait: the directory is offline, or the partition is gone.
@@ -25,6 +25,22 @@ impl Partition {
         drop(appender);
         self.release_descriptors();
         self.abandon();
+    }
+
+    /// Records why a read has failed.
+    pub(in crate::broker) fn note_failed_read(&self, error: &io::Error) {
+        let is_corruption = is_corrupt_batch(error);
+        self.read_corruption.store(is_corruption, Ordering::Release);
+        // The log has reported a corrupt batch, once rather than at each retry of a consumer.
+        if !is_corruption {
+            tracing::error!(partition = %self.name(), %error, "reading a log failed");
+        }
+    }
+
+    /// True if the last failed read met a corrupt batch. `FetchError::Storage` stands for that too,
+    /// since the released enum cannot get a variant.
+    pub(crate) fn read_failed_on_corruption(&self) -> bool {
+        self.read_corruption.load(Ordering::Acquire) && !self.is_offline()
     }
 
     pub(super) fn check_open(&self) -> Result<(), PartitionAppendError> {

@@ -256,7 +256,7 @@ impl Reply {
         error: FetchError,
         current_leader: Option<LeaderIdAndEpoch>,
     ) {
-        let code = self.code(error, &partition.topic);
+        let code = self.code(error, partition);
         // As Kafka has it: null where a read failed, nothing aborted where there is nothing to read.
         let aborted = (error == FetchError::UnknownPartition).then_some(&[][..]);
         let failed = Answered::failed(partition.partition, code);
@@ -288,8 +288,14 @@ impl Reply {
         }
     }
 
-    fn code(&self, error: FetchError, topic: &SessionTopic) -> ErrorCode {
-        match (error, topic) {
+    fn code(&self, error: FetchError, partition: &SessionPartition) -> ErrorCode {
+        let is_corrupt = || match find(&self.broker, partition) {
+            Lookup::Open(open) => open.read_failed_on_corruption(),
+            Lookup::Closed(_) | Lookup::Unknown => false,
+        };
+        match (error, &partition.topic) {
+            // As Kafka does. Clients report it, whereas they retry a storage error silently.
+            (FetchError::Storage, _) if is_corrupt() => ErrorCode::CorruptMessage,
             (FetchError::Storage, _) if self.version < STORAGE_ERROR_FROM => {
                 ErrorCode::NotLeaderOrFollower
             }

@@ -26,7 +26,7 @@ pub struct Round {
     limits: CleaningLimits,
     newest: Newest,
     /// For the copy of the producers in `source`.
-    _producers_permit: Option<BytePermit>,
+    _producers_permit: BytePermit,
     now: Timestamp,
     /// Tombstones of magic 0 and 1 go from segments that are no younger.
     legacy_horizon: i64,
@@ -48,10 +48,8 @@ impl Round {
         pace: &dyn Pace,
     ) -> Result<Self, CleanError> {
         let now = source.env.clock.wall();
-        let mut producers_permit = budget.try_take(0);
-        if let Some(permit) = &mut producers_permit {
-            permit.resize(source.producers.bytes());
-        }
+        let mut producers_permit = budget.empty_permit();
+        producers_permit.resize(source.producers.bytes());
         let newest = FirstPass { source: &source, range, limits, budget, pace }.run()?;
         let segments = source.segments_between(Offset::ZERO, newest.end);
         let sizes: Vec<SegmentSize> = segments.iter().map(to_size).collect();

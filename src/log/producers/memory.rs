@@ -248,7 +248,7 @@ impl Producers {
     /// Empty, for a log that is being opened at `now`.
     pub(in crate::log) fn loading(memory: &Arc<ProducerMemory>, now: Timestamp) -> Self {
         Self {
-            memory: memory.pool.try_take(0).map(|permit| (Arc::clone(memory), permit)),
+            memory: Some((Arc::clone(memory), memory.pool.empty_permit())),
             activity: Activity::Replayed { opened_at: seconds(now), trimmed_bytes: 0 },
             ..Self::default()
         }
