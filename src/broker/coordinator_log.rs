@@ -1,13 +1,14 @@
 //! The log of a coordinator's shard: one partition of an internal topic.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use super::Broker;
 use super::partition::{Partition, SyncNeed};
 use super::registry::{Lookup, PartitionRegistry};
 use super::step::off_thread;
 use super::sync_wait::SyncWait;
-use crate::config::TargetCodec;
+use crate::config::{TargetCodec, TopicSettings};
 use crate::coordinator::machine::{KeyValue, LogProducer, Outcome};
 use crate::coordinator::runtime::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
@@ -16,8 +17,12 @@ use crate::env::Env;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::compress::Compression;
 use crate::log::{Appended, LogEntry, LogEntryKind, Origin, build_marker};
-use crate::metadata::MetadataStore;
+use crate::metadata::{ConfigResource, MetadataStore};
 use crate::types::{PartitionIndex, ProducerIdAndEpoch, Timestamp};
+
+/// What `/readyz` says to do about a log that cannot be loaded.
+const REMEDY: &str =
+    "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`";
 
 /// A partition of an internal topic, found anew for each use: the topic may be deleted and made again.
 #[derive(Clone, Debug)]
@@ -25,6 +30,7 @@ pub(super) struct CoordinatorLog {
     pub(super) env: Env,
     pub(super) metadata: Arc<MetadataStore>,
     pub(super) partitions: Arc<PartitionRegistry>,
+    pub(super) broker: Weak<Broker>,
     pub(super) topic: &'static str,
     pub(super) index: PartitionIndex,
 }
@@ -32,23 +38,19 @@ pub(super) struct CoordinatorLog {
 impl ShardLog for CoordinatorLog {
     fn exists(&self) -> bool {
         let image = self.metadata.image();
-        image.topic(self.topic).is_some_and(|topic| self.partitions.holds(topic, self.index))
+        let topic = image.topic(self.topic);
+        let exists = topic.is_some_and(|topic| self.partitions.holds(topic, self.index));
+        if !exists {
+            // A log that could not be loaded may have been deleted since.
+            self.report_health(None);
+        }
+        exists
     }
 
     fn read(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
-        let partition = self.open()?;
-        let read = partition.ends().view.read_entries(&mut |entry| {
-            if let Some(entry) = translate(&entry) {
-                each(entry);
-            }
-        });
-        partition.count_read_descriptors();
-        read.map_err(|error| {
-            if error.kind() != io::ErrorKind::InvalidData {
-                partition.fail("reading", &error);
-            }
-            ShardLogError(format!("{}: {error}", partition.name()))
-        })
+        let read = self.read_entries(each);
+        self.report_health(read.as_ref().err());
+        read
     }
 
     fn producers(&self) -> Result<Vec<LogProducer>, ShardLogError> {
@@ -96,9 +98,48 @@ impl ShardLog for CoordinatorLog {
             }
         }))
     }
+
+    fn message_bytes_max(&self) -> usize {
+        let Some(broker) = self.broker.upgrade() else { return 0 };
+        let image = self.metadata.image();
+        let overrides = |resource| image.overrides(&resource);
+        let node = overrides(ConfigResource::Broker(broker.settings.node_id));
+        let cluster = overrides(ConfigResource::ClusterDefault);
+        let topic =
+            image.topic(self.topic).map(|it| overrides(ConfigResource::Topic(it.name.clone())));
+        let layers = broker.settings.layers(&node, &cluster);
+        let settings = TopicSettings::resolve(layers, &topic.unwrap_or_default());
+        usize::try_from(settings.max_message_bytes).unwrap_or(0)
+    }
 }
 
 impl CoordinatorLog {
+    /// Shows in `/readyz` whether the shard could be loaded.
+    fn report_health(&self, error: Option<&ShardLogError>) {
+        let Some(broker) = self.broker.upgrade() else { return };
+        let subject = format!("the coordinator of {}-{}", self.topic, self.index);
+        match error {
+            None => broker.health.clear_offline(subject),
+            Some(error) => broker.health.set_offline(subject, format!("{error}; {REMEDY}")),
+        }
+    }
+
+    fn read_entries(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
+        let partition = self.open()?;
+        let read = partition.ends().view.read_entries(&mut |entry| {
+            if let Some(entry) = translate(&entry) {
+                each(entry);
+            }
+        });
+        partition.count_read_descriptors();
+        read.map_err(|error| {
+            if error.kind() != io::ErrorKind::InvalidData {
+                partition.fail("reading", &error);
+            }
+            ShardLogError(format!("{}: {error}", partition.name()))
+        })
+    }
+
     fn find(&self) -> Lookup {
         let image = self.metadata.image();
         let topic = image.topic(self.topic);

@@ -2,13 +2,17 @@
 
 use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
+
 use super::Broker;
 use super::coordinator_log::CoordinatorLog;
 use super::registry::PartitionRegistry;
 use super::step::{BoxFuture, Step, off_thread};
 use super::topics::CreateTopicError;
 use crate::coordinator::machine::Machine;
-use crate::coordinator::runtime::{CallError, Coordinator, NewCoordinator, ShardLog, StateMemory};
+use crate::coordinator::runtime::{
+    CallError, Coordinator, Inspected, NewCoordinator, ShardLog, ShardView, StateMemory,
+};
 use crate::env::Env;
 use crate::metadata::{Image, MetadataStore};
 use crate::observe::{CoordinatorOf, Metrics};
@@ -40,6 +44,7 @@ impl CoordinatorParts {
             env: env.clone(),
             metadata,
             partitions,
+            broker: Weak::clone(&broker),
             topic: M::TOPIC,
             index: PartitionIndex::new(0),
         };
@@ -63,7 +68,7 @@ impl CoordinatorParts {
 }
 
 /// A state machine that the broker has a coordinator of.
-pub(super) trait Coordinated: Machine {
+pub(crate) trait Coordinated: Machine {
     /// The topic whose partitions are its shards.
     const TOPIC: &'static str;
 
@@ -138,6 +143,24 @@ impl Broker {
             }
             replies
         })
+    }
+
+    /// Folds `visit` over the shards that have a log, one after the other, on the blocking pool.
+    /// Returns the result and, for each shard, whether it was visited.
+    pub(crate) async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
+        &self,
+        initial: A,
+        visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
+    ) -> (A, Vec<Result<Inspected<()>, CallError>>) {
+        let shared = Arc::new((Mutex::new(initial), visit));
+        let mut visited = Vec::new();
+        let shards = shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC);
+        for shard in shards {
+            let shared = Arc::clone(&shared);
+            let read = move |view: &ShardView<'_, M>| (shared.1)(&mut shared.0.lock(), view);
+            visited.push(M::coordinator(self).inspect(shard, read).await);
+        }
+        (std::mem::take(&mut *shared.0.lock()), visited)
     }
 
     /// About how much memory the shard that keeps `name` takes: nothing that it knows of `name` takes more.

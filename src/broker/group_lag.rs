@@ -78,7 +78,8 @@ impl Broker {
     }
 }
 
-fn look_at(broker: &Arc<Broker>, mut overviews: Vec<GroupOverview>) -> Vec<GroupLag> {
+/// Compares the committed offsets of groups with the ends of their partitions. Blocks.
+pub(super) fn look_at(broker: &Arc<Broker>, mut overviews: Vec<GroupOverview>) -> Vec<GroupLag> {
     overviews.sort_by(|a, b| a.group.cmp(&b.group));
     let mut look = Look { broker, image: broker.metadata.image(), look_ups: 0 };
     overviews.into_iter().map(|overview| look.group(overview)).collect()

@@ -7,7 +7,8 @@ use super::coordinator_shards::{Coordinated, CoordinatorError, CoordinatorParts}
 use super::step::{BoxFuture, Step};
 use crate::config::Overrides;
 use crate::coordinator::groups::{
-    GroupCommand, GroupErrand, GroupReply, GroupSettings, Groups, VerifyTransaction,
+    GroupCommand, GroupErrand, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
+    VerifyTransaction,
 };
 use crate::coordinator::runtime::Coordinator;
 use crate::coordinator::transactions::Partitions;
@@ -71,7 +72,9 @@ impl Broker {
 
     /// About how much memory the shard of a group takes, and so the group at most.
     pub fn group_state_bytes(&self, group: &str) -> usize {
-        self.state_bytes_of::<Groups>(group)
+        let shard_bytes = self.state_bytes_of::<Groups>(group);
+        // A small group is packed to a tenth of its size or more.
+        shard_bytes + (shard_bytes * 10).min(UNPACKED_GROUP_BYTES_MAX)
     }
 
     /// Carries out what a shard of groups asks for.

@@ -9,6 +9,12 @@ use crate::metadata::Image;
 pub use crate::types::Outcome;
 use crate::types::{Marker, ProducerId, ProducerIdAndEpoch, Timestamp, Uuid};
 
+/// Kafka's default `max.message.bytes`. Coordinators accept every write up to this size.
+pub(super) const DEFAULT_MESSAGE_BYTES_MAX: usize = 1_048_588;
+
+/// At most what a record takes in a batch beside its key and value.
+pub(super) const RECORD_OVERHEAD_BYTES: usize = 20;
+
 /// The state machine of one shard. `self` is its soft state and its settings; what must survive is `Hard`.
 pub trait Machine: Debug + Send + Sized + 'static {
     /// What callers ask for.
@@ -57,6 +63,43 @@ pub trait Machine: Debug + Send + Sized + 'static {
     /// True if the command would make the state larger: something new, or more than a little of what is known. Such commands
     /// are refused while the byte budget has no room for coordinators. Asked only then.
     fn grows(&self, hard: &Self::Hard, command: &Self::Command) -> bool;
+
+    /// True if deciding the command may compute for long. Its turn then runs on the blocking pool.
+    fn is_slow(&self, hard: &Self::Hard, command: &Self::Command, now: Now) -> bool {
+        let _ = (hard, command, now);
+        false
+    }
+
+    /// True if a crash may separate this record from those that its turn wrote before it.
+    fn may_start_batch(record: &Self::Record) -> bool {
+        let _ = record;
+        false
+    }
+
+    /// Memory is nearly exhausted: expires some idle entries early and returns their number.
+    fn evict_idle(&mut self, turn: &mut Turn<'_, Self>) -> usize {
+        let _ = turn;
+        0
+    }
+}
+
+/// How large the writes and the reply of a client's request may be.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SizeLimits {
+    /// `max.message.bytes` of the shard's topic.
+    pub(super) message_bytes_max: usize,
+    /// The largest single record: `max.message.bytes`, or more if the memory budget allows it.
+    pub(super) record_bytes_max: usize,
+    /// The most memory that one reply may take.
+    pub(super) reply_bytes_max: usize,
+}
+
+impl SizeLimits {
+    const DEFAULT: Self = Self {
+        message_bytes_max: DEFAULT_MESSAGE_BYTES_MAX,
+        record_bytes_max: 32 << 20,
+        reply_bytes_max: 128 << 20,
+    };
 }
 
 /// A caller that waits for an answer.
@@ -136,6 +179,7 @@ pub struct Turn<'a, M: Machine> {
     /// The newest metadata.
     pub image: &'a Image,
     ids: &'a dyn Fn() -> Uuid,
+    limits: &'a dyn Fn() -> SizeLimits,
     hard: &'a mut M::Hard,
     effects: &'a mut Effects<M>,
     timers: &'a mut Timers<M::Timer>,
@@ -178,7 +222,27 @@ impl<'a, M: Machine> Turn<'a, M> {
     /// A turn on a shard.
     pub fn new(parts: TurnParts<'a, M>) -> Self {
         let TurnParts { now, image, ids, hard, effects, timers } = parts;
-        Self { now, image, ids, hard, effects, timers }
+        Self { now, image, ids, limits: &|| SizeLimits::DEFAULT, hard, effects, timers }
+    }
+
+    /// The same turn with the limits of a real log.
+    pub(super) fn with_limits(self, limits: &'a dyn Fn() -> SizeLimits) -> Self {
+        Self { limits, ..self }
+    }
+
+    /// The limit that `bytes` exceed, if any. Small sizes cost no look-up of settings.
+    pub(super) fn exceeded_limit(
+        &self,
+        bytes: usize,
+        limit: fn(SizeLimits) -> usize,
+    ) -> Option<usize> {
+        let limit = (bytes > DEFAULT_MESSAGE_BYTES_MAX).then(|| limit((self.limits)()));
+        limit.filter(|limit| bytes > *limit)
+    }
+
+    /// The hard state, to pack or unpack parts of it. Its meaning changes only through records.
+    pub(super) fn representation(&mut self) -> &mut M::Hard {
+        self.hard
     }
 
     /// The hard state, records of this turn included.

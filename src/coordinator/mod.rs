@@ -15,6 +15,7 @@ pub mod groups;
 mod ids;
 pub mod machine;
 mod offsets;
+mod packed;
 pub mod pattern;
 pub mod records;
 pub mod runtime;

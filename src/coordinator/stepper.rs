@@ -40,15 +40,21 @@ impl Stepper {
     pub(super) fn delete_topic(&mut self, name: &str) {
         let topic = Arc::make_mut(&mut self.image.topics).remove(name).expect("a known topic");
         Arc::make_mut(&mut self.image.topics_by_id).remove(&topic.id);
+        Arc::make_mut(&mut self.image.removed_topics).push_back(topic.id);
         self.turn(|groups, turn| groups.image_changed(turn));
     }
 
     /// The process dies; another one reads the log. Whoever waited hears nothing.
     pub(super) fn restart(&mut self) {
-        let before = std::mem::take(&mut self.hard);
+        let mut before = std::mem::take(&mut self.hard);
         self.read_log(self.fresh());
-        // What was counted change by change is what is there.
+        // What was counted change by change is what is there. Only which group is unpacked may differ.
+        for hard in [&mut before, &mut self.hard] {
+            hard.pack_last_used();
+            hard.offsets.pack_last_written();
+        }
         assert_eq!(self.machine.state_bytes(&self.hard), self.machine.state_bytes(&before));
+        self.read_log(self.fresh());
         self.loaded();
     }
 

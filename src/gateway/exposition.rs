@@ -1,14 +1,14 @@
 //! All metrics as text: the table of `observe`, the state of the broker, its topics, its process.
 
 use super::{groups, process, topics, transactions};
-use crate::broker::{Broker, GroupLags, OpenTransactions};
+use crate::broker::{Broker, GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Pool};
 use crate::observe::header;
 
 /// What has to be asked of coordinators; missing if they could not tell in time.
 #[derive(Debug)]
 pub(super) struct Coordinated {
-    pub(super) groups: Option<GroupLags>,
+    pub(super) groups: Option<GroupScrape>,
     pub(super) transactions: Option<OpenTransactions>,
 }
 
@@ -26,6 +26,7 @@ pub(super) fn text(broker: &Broker, coordinated: &Coordinated) -> String {
     let now = broker.env.clock.wall();
     groups::expose(&mut out, coordinated.groups.as_ref(), now);
     transactions::expose(&mut out, coordinated.transactions.as_ref(), now);
+    transactions::expose_evictions(&mut out, broker.coordinator_memory.evictions());
     process::expose(&mut out);
     out
 }

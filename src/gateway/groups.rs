@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
 use super::exposition::single;
-use crate::broker::{GroupLag, GroupLags, PartitionLag};
+use crate::broker::{GroupLag, GroupLags, GroupScrape, PartitionLag};
 use crate::observe::header;
 use crate::types::{Timestamp, TopicName};
 
@@ -23,16 +23,19 @@ const CLASSIC_STATES: [(&str, &str); 5] = [
 /// States of groups of the new protocol.
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 
-pub(super) fn expose(out: &mut String, lags: Option<&GroupLags>, now: Timestamp) {
+pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timestamp) {
     single(
         out,
         "highwater_consumergroups_complete",
         "1 if every shard of groups has answered this scrape.",
-        u8::from(lags.is_some_and(|lags| lags.shards_failed == 0)),
+        u8::from(scrape.is_some_and(|scrape| scrape.shown.shards_failed == 0)),
     );
-    let Some(lags) = lags else { return };
+    let Some(scrape) = scrape else { return };
+    let help = "Groups without series of their own because of highwater.metrics.group.series.max.";
+    single(out, "highwater_consumergroups_omitted", help, scrape.omitted());
+    let lags = &scrape.shown;
     shards(out, lags);
-    counts(out, &lags.groups);
+    counts(out, scrape);
     members_and_states(out, &lags.groups);
     partitions(out, &lags.groups, now);
     sums(out, &lags.groups);
@@ -46,10 +49,11 @@ fn shards(out: &mut String, lags: &GroupLags) {
 }
 
 /// Numbers of groups by protocol and state.
-fn counts(out: &mut String, groups: &[GroupLag]) {
-    let count = |group_type: &str, state: Option<&str>| {
-        let of_state = |group: &&GroupLag| state.is_none_or(|state| group.state == state);
-        groups.iter().filter(|group| group.group_type == group_type).filter(of_state).count()
+fn counts(out: &mut String, scrape: &GroupScrape) {
+    let count = |group_type: &str, state: Option<&str>| -> usize {
+        let is_counted =
+            |key: &(&str, &str)| key.0 == group_type && state.is_none_or(|it| key.1 == it);
+        scrape.counts.iter().filter(|(key, _)| is_counted(key)).map(|(_, count)| count).sum()
     };
     let name = "kafka_server_group_coordinator_metrics_group_count";
     header(out, name, "gauge", "Groups, by protocol.");
@@ -66,12 +70,11 @@ fn counts(out: &mut String, groups: &[GroupLag]) {
     for state in CONSUMER_STATES {
         line(out, name, &format!("state=\"{state}\""), count("consumer", Some(state)));
     }
-    let offsets: usize = groups.iter().map(|group| group.partitions.len()).sum();
     for name in [
         "kafka_server_group_coordinator_metrics_offset_count",
         "kafka_coordinator_group_groupmetadatamanager_numoffsets",
     ] {
-        single(out, name, "Committed offsets.", offsets);
+        single(out, name, "Committed offsets.", scrape.offsets);
     }
     let name = "kafka_coordinator_group_groupmetadatamanager_numgroups";
     single(out, name, "Classic groups.", count("classic", None));
@@ -212,8 +215,13 @@ mod tests {
 
     fn text(groups: Vec<GroupLag>) -> String {
         let mut out = String::new();
-        let lags = GroupLags { groups, shards_active: 3, shards_failed: 0 };
-        expose(&mut out, Some(&lags), Timestamp::new(10_000));
+        let mut scrape = GroupScrape::default();
+        for group in &groups {
+            *scrape.counts.entry((group.group_type, group.state)).or_default() += 1;
+            scrape.offsets += group.partitions.len();
+        }
+        scrape.shown = GroupLags { groups, shards_active: 3, shards_failed: 0 };
+        expose(&mut out, Some(&scrape), Timestamp::new(10_000));
         out
     }
 

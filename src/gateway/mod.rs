@@ -3,6 +3,7 @@
 //! It is small and bounded on purpose: a few connections for a bounded time, a time-out for request heads, no bodies. It
 //! never uses the Kafka front end.
 
+mod connections;
 mod exposition;
 mod groups;
 mod process;

@@ -3,18 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
+use bytes::Bytes;
 use tokio::time::timeout;
 
+use super::connections::Peer;
 use super::exposition::{self, Coordinated};
 use crate::broker::{Broker, off_thread};
 
 /// How long a scrape waits for coordinators whose shards are being loaded; after that it goes without them.
-const COORDINATORS_WITHIN: Duration = Duration::from_secs(2);
+const COORDINATORS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Besides Kubernetes' names the ones that other Kafka-compatible brokers and bridges are already polled under.
 pub(super) fn router(broker: Arc<Broker>) -> Router {
@@ -30,15 +32,18 @@ pub(super) fn router(broker: Arc<Broker>) -> Router {
 }
 
 /// Prometheus' text format.
-async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
+async fn metrics(State(broker): State<Arc<Broker>>, Extension(peer): Extension<Peer>) -> Response {
+    let Some(permit) = peer.begin_scrape().await else {
+        return verdict(Some("too many scrapes are in progress".to_owned())).into_response();
+    };
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    let groups = timeout(COORDINATORS_WITHIN, broker.group_lags());
+    let groups = timeout(COORDINATORS_WITHIN, broker.scrape_groups());
     let transactions = timeout(COORDINATORS_WITHIN, broker.open_transactions());
     let (groups, transactions) = tokio::join!(groups, transactions);
     let coordinated = Coordinated { groups: groups.ok(), transactions: transactions.ok() };
-    // Many partitions and groups make a long text.
-    let text = off_thread(move || exposition::text(&broker, &coordinated)).await;
-    (content_type, text)
+    // Many partitions and groups make a long text. The permit goes with the work, which cannot be cancelled.
+    let body = off_thread(move || permit.into_body(exposition::text(&broker, &coordinated))).await;
+    (content_type, Bytes::from_owner(body)).into_response()
 }
 
 /// The process lives and its log directories can be written.

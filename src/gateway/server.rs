@@ -7,14 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::connections::{Connections, Peer};
 use super::routes;
 use crate::broker::Broker;
 use crate::env::{Shutdown, spawn};
@@ -22,7 +24,7 @@ use crate::env::{Shutdown, spawn};
 /// What peers may take.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Connections served at once; others wait in the backlog.
+    /// Connections served at once; a further one closes the one that has been idle for longest.
     connections: usize,
     /// A request's head must be there within this time, also the next one of a connection that is kept.
     head_within: Duration,
@@ -95,16 +97,26 @@ impl Gateway {
 }
 
 async fn accept_all(listener: TcpListener, router: Router, stop: Shutdown, limits: Limits) {
-    let permits = Arc::new(Semaphore::new(limits.connections));
+    let connections = Connections::new(limits.connections);
     loop {
         let accepted = tokio::select! {
             () = stop.requested() => return,
-            accepted = accept(&listener, &permits) => accepted,
+            accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, permit)) => {
-                // Not joined: it ends with its peer, with its time-out or with `stop`.
-                drop(spawn(serve(stream, router.clone(), stop.clone(), limits, permit)));
+            Ok((stream, _)) => {
+                let peer = connections.admit();
+                let serving = serve(stream, router.clone(), stop.clone(), limits, peer.clone());
+                // Not joined: it ends with its peer, with its time-out, with `stop`, or to make room.
+                drop(spawn(async move {
+                    tokio::select! {
+                        () = serving => {}
+                        () = peer.close.requested() => {}
+                    }
+                    peer.leave();
+                }));
+                // A request that has already arrived is read before later connections push it out.
+                tokio::task::yield_now().await;
             }
             Err(error) => {
                 tracing::warn!(%error, "an HTTP connection cannot be accepted");
@@ -114,27 +126,17 @@ async fn accept_all(listener: TcpListener, router: Router, stop: Shutdown, limit
     }
 }
 
-/// The next connection, once there is room for one.
-async fn accept(
-    listener: &TcpListener,
-    permits: &Arc<Semaphore>,
-) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-    let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
-    let (stream, _) = listener.accept().await?;
-    Ok((stream, permit))
-}
-
-async fn serve(
-    stream: TcpStream,
-    router: Router,
-    stop: Shutdown,
-    limits: Limits,
-    _permit: OwnedSemaphorePermit,
-) {
+async fn serve(stream: TcpStream, router: Router, stop: Shutdown, limits: Limits, peer: Peer) {
+    let routes = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        peer.touch();
+        request.extensions_mut().insert(peer.clone());
+        routes.call(request)
+    });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new());
     http.header_read_timeout(limits.head_within).max_buf_size(HEAD_BYTES_MAX);
-    let connection = http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+    let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),

@@ -50,6 +50,13 @@ pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Tim
     );
 }
 
+pub(super) fn expose_evictions(out: &mut String, evictions: u64) {
+    let name = "highwater_transactional_ids_evicted_total";
+    let help = "Idle transactional ids expired early because coordinator memory was nearly full.";
+    header(out, name, "counter", help);
+    let _ = writeln!(out, "{name} {evictions}");
+}
+
 /// One that was begun by a clock that runs ahead is new.
 #[expect(clippy::cast_precision_loss, reason = "exact up to 285,000 years")]
 fn oldest_seconds(transactions: &[TransactionOverview], now: Timestamp) -> f64 {

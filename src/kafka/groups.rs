@@ -15,9 +15,8 @@ use kafka_protocol::messages::{
 
 use super::coordinators::{Asked, code};
 use super::handler::Request;
-use crate::broker::{BoxFuture, Broker, CoordinatorError};
+use crate::broker::Broker;
 use crate::coordinator::groups::{Call, Client, GroupCommand, GroupReply};
-use crate::kafka::ErrorCode;
 
 /// What a shard answers to one kind of command.
 pub trait Answer: Send + Sized + 'static {
@@ -59,20 +58,6 @@ answers! {
 pub fn ask<A: Answer>(broker: &Arc<Broker>, group: &str, command: GroupCommand) -> Asked<A> {
     let reply = broker.group_call(group, command);
     Box::pin(async move { reply.await.map(expected).map_err(|error| code(&error)) })
-}
-
-/// Sends a command to every shard.
-pub fn ask_each<A: Answer>(
-    broker: &Arc<Broker>,
-    command: impl Fn() -> GroupCommand,
-) -> BoxFuture<Vec<Result<A, ErrorCode>>> {
-    let replies = broker.group_call_each(command);
-    Box::pin(async move {
-        let answer = |reply: Result<GroupReply, CoordinatorError>| {
-            reply.map(expected).map_err(|error| code(&error))
-        };
-        replies.await.into_iter().map(answer).collect()
-    })
 }
 
 fn expected<A: Answer>(reply: GroupReply) -> A {

@@ -17,6 +17,7 @@ mod groups;
 pub mod guard;
 mod handler;
 pub mod handlers;
+mod listing;
 mod long_list;
 pub mod network;
 mod offload;

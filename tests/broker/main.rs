@@ -11,6 +11,7 @@
 mod support;
 
 mod cleaning;
+mod coordinator_limits;
 mod data;
 mod descriptors;
 mod directories;

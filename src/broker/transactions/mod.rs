@@ -44,11 +44,18 @@ pub(super) fn start(
     producer_ids: Arc<ProducerIds>,
 ) -> Arc<Coordinator<Transactions>> {
     let metrics = Arc::clone(&parts.metrics);
+    let broker = parts.broker.clone();
+    let verifies: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(move || {
+        broker
+            .upgrade()
+            .is_some_and(|it| it.in_force.get().transaction_partition_verification_enable)
+    });
     parts.start(
         CoordinatorOf::Transactions,
         move || {
             let ids = Arc::clone(&producer_ids) as Arc<dyn ProducerIdSource>;
             Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics))
+                .with_verification(Arc::clone(&verifies))
         },
         Broker::run_transaction_errand,
     )

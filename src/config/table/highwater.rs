@@ -28,6 +28,10 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The one budget of bytes for everything that grows with what clients send: request frames, decompression, \
             cached tails, responses in flight, the state of coordinators. Where the control group of the process has a \
             limit of memory, at most three eighths of that: code, stacks and what freed memory leaves in gaps come on top.";
+    "highwater.metrics.group.series.max": Int = "100000", at_least(0), Low, read_only, acts
+        => "The most series about single groups (members, state, offsets, lag) in one response of /metrics; 0 leaves them all out. \
+            Groups with members come first, then those that committed within the last hour. Totals always count every group, \
+            and highwater_consumergroups_omitted says how many have no series.";
     "highwater.validation": String = "strict", one_of(&["strict", "fast"]), Medium, read_only, acts
         => "How batches from clients are checked. 'strict': every record is walked, compressed ones within a bound. \
             'fast': header, size and checksum; records are walked only where a setting needs it (compacted topics, \

@@ -137,6 +137,11 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
+    /// True if its record says everything about it.
+    pub(in crate::coordinator) fn is_idle(&self) -> bool {
+        self.state == State::Empty && self.pending.is_empty()
+    }
+
     pub(super) fn joining_count(&self) -> usize {
         self.joining
     }

@@ -14,7 +14,7 @@
 //! A heartbeat costs three look-ups and a timer that moves, and copies no text. Work that grows with the group is done once for each generation.
 //! A member costs about 1 KiB with its timers, ids of 43 bytes and a subscription of 11 included; longer ones cost their length,
 //! subscription and assignment once, client id and host twice (the second time in the record that the shard holds). A group
-//! costs another 2 KiB. `footprint` keeps the sum.
+//! costs another 2 KiB while it has members. `footprint` keeps the sum.
 //!
 //! Deviations from Kafka: with `group.initial.rebalance.delay.ms=0` the first join is answered in the turn that brings it, not
 //! after a timer of 0 ms. A group whose first JoinGroup is refused does not come into being. Requests that are given up for a
@@ -51,7 +51,7 @@ pub(super) use offsets::{
     OffsetExpiry, check_commit, check_commit_in_transaction, check_delete_offsets, check_fetch,
     delete, is_subscribed, offset_expiry,
 };
-pub(super) use persist::{apply, loaded};
+pub(super) use persist::{apply, loaded, restore_if_missing};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{

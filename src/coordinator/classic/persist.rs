@@ -77,6 +77,19 @@ pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_
     }
 }
 
+/// An empty group was unpacked: it gets its soft state back.
+pub(in crate::coordinator) fn restore_if_missing(
+    shard: &mut Groups,
+    hard: &GroupsHard,
+    id: &GroupId,
+) {
+    if let Some(HardGroup::Classic(value)) = hard.groups.get(id)
+        && !shard.classic.contains_key(id)
+    {
+        shard.classic.insert(id.clone(), restored(id, value, &shard.footprint));
+    }
+}
+
 /// The group of a record: `Stable` with members, else `Empty`. Each member speaks the protocol of the group only.
 pub(super) fn restored(
     id: &GroupId,

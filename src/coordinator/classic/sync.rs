@@ -84,6 +84,11 @@ impl GroupStep<'_, '_> {
         let parts = request.assignments.iter();
         let parts: HashMap<&str, &Bytes> =
             parts.map(|part| (part.member_id.as_str(), &part.assignment)).collect();
+        if self.is_too_large(&parts) {
+            // As Kafka does when its log refuses the record.
+            self.end_all_waits(ResponseError::UnknownServerError);
+            return self.prepare_rebalance("the assignment is too large");
+        }
         for id in self.group.member_ids() {
             let part = parts.get(id.as_str()).map(|part| Bytes::copy_from_slice(part));
             self.group.set_assignment(&id, part.unwrap_or_default());
@@ -93,6 +98,21 @@ impl GroupStep<'_, '_> {
         self.enter(State::Stable);
         self.metrics.group_classic_rebalances.increment();
         self.hand_out();
+    }
+
+    /// True if the record of the generation would exceed its limit, which is logged.
+    fn is_too_large(&self, parts: &HashMap<&str, &Bytes>) -> bool {
+        let sizes = self.group.members().map(|(id, member)| {
+            let assignment = parts.get(id.as_str()).map_or(0, |part| part.len());
+            let names = id.as_str().len() + member.client.id.len();
+            names + self.group.subscription_of(member).len() + assignment
+        });
+        let bytes = sizes.sum();
+        let exceeded = self.turn.exceeded_limit(bytes, |limits| limits.record_bytes_max);
+        if let Some(limit) = exceeded {
+            tracing::warn!(group = ?self.group.id, bytes, limit, "refusing an assignment that is too large to store, the group rebalances; raise highwater.memory.bytes");
+        }
+        exceeded.is_some()
     }
 
     fn hand_out(&mut self) {

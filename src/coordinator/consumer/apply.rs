@@ -13,13 +13,14 @@ use crate::types::Timestamp;
 
 /// Gives a record its meaning; other types are none of this module's business.
 pub(super) fn apply(hard: &mut GroupsHard, record: &GroupRecord) {
-    if let GroupRecord::ConsumerGroup { group, value: None } = record {
+    let Some((group, is_tombstone)) = subject(record) else { return };
+    hard.unpack(group);
+    if let GroupRecord::ConsumerGroup { value: None, .. } = record {
         if matches!(hard.groups.get(group), Some(HardGroup::Consumer(_))) {
             hard.remove(group);
         }
         return;
     }
-    let Some((group, is_tombstone)) = subject(record) else { return };
     if !is_tombstone {
         make(hard, group);
     }

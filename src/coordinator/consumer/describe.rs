@@ -11,7 +11,7 @@ use super::consumer_group;
 use super::group::ConsumerGroup;
 use super::member::Member;
 use super::partitions::TopicIdPartition;
-use crate::coordinator::groups::{GroupTurn, Groups};
+use crate::coordinator::groups::{GroupTurn, Groups, check_reply};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
 
@@ -25,6 +25,9 @@ pub(super) fn describe(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> De
     let response = DescribedGroup::default()
         .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };
+    if let Err(error) = check_reply(turn, id.as_str(), reply_bytes(turn.image, group)) {
+        return response.with_error_code(error.code());
+    }
     let assignors = &shard.settings.consumer_assignors;
     let assignor = group.preferred_assignor(assignors).or(assignors.first().map(String::as_str));
     let members = group.members().map(|(id, member)| described(turn.image, group, id, member));
@@ -34,6 +37,21 @@ pub(super) fn describe(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> De
         .with_assignment_epoch(group.target.epoch)
         .with_assignor_name(text(assignor.unwrap_or_default()))
         .with_members(members.collect())
+}
+
+/// About how much memory the description takes: it repeats topic names that members share.
+fn reply_bytes(image: &Image, group: &ConsumerGroup) -> usize {
+    let of_member = |(id, member): (&MemberId, &Member)| {
+        let names = member.topics().iter().map(|it| size_of::<WireTopicName>() + it.as_str().len());
+        let targets =
+            group.target_of(id.as_str()).chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
+                let name = image.topic_by_id(chunk[0].topic).map_or(0, |it| it.name.as_str().len());
+                size_of::<TopicPartitions>() + name + chunk.len() * size_of::<i32>()
+            });
+        // The current assignment is about as large as the target.
+        size_of::<DescribedMember>() + names.sum::<usize>() + 2 * targets.sum::<usize>()
+    };
+    group.members().map(of_member).sum()
 }
 
 fn described(

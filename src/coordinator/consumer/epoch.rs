@@ -3,7 +3,7 @@
 use super::{consumer_group, metadata_hash, sessions};
 use crate::coordinator::GroupId;
 use crate::coordinator::groups::{GroupTurn, Groups};
-use crate::coordinator::pattern::Pattern;
+use crate::coordinator::pattern::{WorkBudget, topics_matching};
 use crate::coordinator::records::{ConsumerGroupValue, GroupRecord, RegularExpressionValue};
 
 /// Whether something has already happened that needs a new target.
@@ -41,16 +41,28 @@ pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId
 }
 
 /// Matches patterns with the topics there are and writes down what they match. True if that has changed.
-pub(super) fn resolve(turn: &mut GroupTurn<'_>, id: &GroupId, patterns: Vec<String>) -> bool {
-    let mut changed = false;
+///
+/// A stored pattern that cannot be compiled or matched keeps the topics that it had.
+pub(super) fn resolve(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    id: &GroupId,
+    patterns: Vec<String>,
+) -> bool {
+    let (mut changed, mut budget) = (false, WorkBudget::for_patterns(patterns.len()));
     for expression in patterns {
-        // Patterns that members subscribe to have been compiled before; a log may hold others, which match nothing.
-        let topics = Pattern::of_topics(&expression)
-            .map(|pattern| pattern.topics(&turn.image.topics))
-            .unwrap_or_default();
         let known = consumer_group(turn.hard(), id.as_str())
             .and_then(|group| group.resolved.get(&expression))
             .map_or(&[][..], |resolved| &resolved.topics);
+        let checked = shard.consumer_topics.checked_pattern.take_if(|it| it.0 == expression);
+        let matched = match checked {
+            Some((_, topics)) => Ok(topics),
+            None => topics_matching(&expression, turn.image, &mut budget),
+        };
+        let topics = matched.unwrap_or_else(|error| {
+            tracing::warn!(group = ?id, pattern = ?expression, error, topics = known.len(), "a subscribed regular expression cannot be evaluated: it keeps its topics and matches no new ones until the consumer subscribes with another");
+            known.to_vec()
+        });
         changed |= known != topics;
         let value = RegularExpressionValue {
             topics,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::footprint;
 use super::member::{Current, Member, Named};
 use super::partitions::{Owners, Target, TopicIdPartition};
+use crate::coordinator::packed::{Packer, Unpacker};
 use crate::coordinator::records::{ConsumerMemberValue, RegularExpressionValue};
 use crate::coordinator::{InstanceId, MemberId};
 use crate::types::{Timestamp, TopicName};
@@ -79,6 +80,34 @@ impl ConsumerGroup {
     pub(super) fn fresh() -> Self {
         let target = TargetAssignment { epoch: 1, ..TargetAssignment::default() };
         Self { epoch: 1, target, ..Self::default() }
+    }
+
+    /// True if it is nothing but its epochs, so that it can be packed.
+    pub(in crate::coordinator) fn is_idle(&self) -> bool {
+        self.members.is_empty() && self.target.members.is_empty() && self.resolved.is_empty()
+    }
+
+    /// Packs a group that [`Self::is_idle`].
+    pub(in crate::coordinator) fn pack(&self, packer: &mut Packer) {
+        packer.int(self.epoch);
+        packer.int(self.metadata_hash);
+        packer.count(usize::from(self.has_partitions_record));
+        packer.int(self.target.epoch);
+        packer.int(self.target.made_at.get());
+    }
+
+    pub(in crate::coordinator) fn unpack(fields: &mut Unpacker<'_>) -> Self {
+        Self {
+            epoch: fields.int(),
+            metadata_hash: fields.int(),
+            has_partitions_record: fields.count() == 1,
+            target: TargetAssignment {
+                epoch: fields.int(),
+                made_at: Timestamp::new(fields.int()),
+                members: HashMap::new(),
+            },
+            ..Self::default()
+        }
     }
 
     /// About how many bytes it takes.

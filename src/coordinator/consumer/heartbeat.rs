@@ -16,7 +16,7 @@ use super::{
     consumer_group, fencing, limits_of, migrate, progress, static_members, subscription, target,
     timers, validate,
 };
-use crate::coordinator::groups::{Call, GroupReply, GroupSettings, GroupTurn, Groups};
+use crate::coordinator::groups::{Call, GroupReply, GroupTurn, Groups};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{GroupId, MemberId};
 
@@ -30,6 +30,7 @@ pub(super) fn heartbeat(
     token: Token,
 ) {
     let response = answer(shard, turn, call).unwrap_or_else(|refused| refused.response());
+    shard.consumer_topics.checked_pattern = None;
     turn.answer(token, GroupReply::ConsumerHeartbeat(response));
 }
 
@@ -61,7 +62,7 @@ fn stay(
 ) -> Result<Response, HeartbeatError> {
     let group = caller.group;
     if caller.request.subscribed_topic_regex.is_some() {
-        check_pattern(&shard.settings, turn, caller)?;
+        check_pattern(shard, turn, caller)?;
     }
     migrate::open(shard, turn, caller)?;
     let known = consumer_group(turn.hard(), group.as_str());
@@ -84,18 +85,18 @@ fn stay(
 
 /// Refuses a pattern that cannot be compiled, from those who may go on; before anything is written.
 fn check_pattern(
-    settings: &GroupSettings,
+    shard: &mut Groups,
     turn: &GroupTurn<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {
     let known = consumer_group(turn.hard(), caller.group.as_str());
     match known {
-        Some(_) => drop(admission::admit(settings, known, caller)?),
+        Some(_) => drop(admission::admit(&shard.settings, known, caller)?),
         None if caller.request.member_epoch == JOIN_EPOCH => {}
         // It is no member of what is not there.
         None => return Ok(()),
     }
-    subscription::check_pattern(known, caller.request)
+    subscription::check_pattern(shard, turn.image, known, caller.request)
 }
 
 /// A request that says everything, as members send when they join and when they do not know what has been heard of them.

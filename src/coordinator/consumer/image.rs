@@ -17,6 +17,8 @@ pub struct SeenTopics {
     topics: Topics,
     /// End of the metadata when they last changed: patterns that were matched before are matched again.
     pub(super) changed_at: i64,
+    /// The pattern of the current heartbeat with its topics, so that it is compiled and matched once.
+    pub(super) checked_pattern: Option<(String, Vec<TopicName>)>,
 }
 
 /// Marks the groups that subscribe to a topic that is another one than before. Costs a look-up for each subscribed topic.

@@ -47,6 +47,7 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
     OffsetCommitRequest, SyncGroupRequest, TxnOffsetCommitRequest,
 };
+pub(super) use subscription::may_match_patterns;
 
 use limits::Limits;
 

@@ -8,11 +8,12 @@ use super::error::HeartbeatError;
 use super::group::ConsumerGroup;
 use super::member::{new_subscription, pattern as pattern_of};
 use super::{consumer_group, fencing, sessions, timers};
-use crate::coordinator::groups::{Call, Client, GroupTurn, Groups};
-use crate::coordinator::pattern::Pattern;
+use crate::coordinator::groups::{Call, Client, GroupTurn, Groups, GroupsHard};
+use crate::coordinator::pattern::{WorkBudget, topics_matching};
 use crate::coordinator::records::{ConsumerMemberValue, GroupRecord};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
-use crate::types::TopicName;
+use crate::metadata::Image;
+use crate::types::{Timestamp, TopicName};
 
 /// Patterns of a group are matched with new topics at most that often.
 const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
@@ -26,8 +27,28 @@ pub(super) enum Subscribed {
     Anew,
 }
 
-/// Refuses a pattern that cannot be compiled. One that a member has already is not compiled again.
+/// True if a heartbeat with `pattern`, or a join, may compile and match patterns at the time `now`.
+pub(in crate::coordinator) fn may_match_patterns(
+    shard: &Groups,
+    hard: &GroupsHard,
+    group: &str,
+    pattern: Option<&str>,
+    now: Timestamp,
+) -> bool {
+    let group = consumer_group(hard, group);
+    let is_known = |pattern: &str| {
+        group.is_some_and(|it| {
+            it.pattern_subscribers(pattern) > 0 && it.resolved.contains_key(pattern)
+        })
+    };
+    pattern.is_some_and(|pattern| !pattern.is_empty() && !is_known(pattern))
+        || group.is_some_and(|group| are_patterns_due(shard, group, now))
+}
+
+/// Refuses a pattern that is invalid or too costly. One that a member has already is not checked again.
 pub(super) fn check_pattern(
+    shard: &mut Groups,
+    image: &Image,
     group: Option<&ConsumerGroup>,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), HeartbeatError> {
@@ -36,7 +57,10 @@ pub(super) fn check_pattern(
     if pattern.is_empty() || is_known {
         return Ok(());
     }
-    Pattern::of_topics(pattern).map(drop).map_err(HeartbeatError::InvalidPattern)
+    let topics = topics_matching(pattern, image, &mut WorkBudget::for_patterns(1));
+    let topics = topics.map_err(HeartbeatError::InvalidPattern)?;
+    shard.consumer_topics.checked_pattern = Some((pattern.to_owned(), topics));
+    Ok(())
 }
 
 /// Takes over what the heartbeat says, and begins a new epoch if that, or what has become of the topics, needs one.
@@ -96,7 +120,7 @@ pub(super) fn take_over(
     }
     let pattern_changed = old_pattern != new_pattern;
     if pattern_changed {
-        follow(turn, group, old_pattern, new_pattern);
+        follow(shard, turn, group, old_pattern, new_pattern);
     }
     let assignor_changed = assignor_before != preferred_assignor(shard, turn, group);
     if names_changed || pattern_changed || assignor_changed {
@@ -108,20 +132,26 @@ pub(super) fn take_over(
 }
 
 /// Drops what only this member's old pattern matched, and matches its new one unless another member has it too.
-fn follow(turn: &mut GroupTurn<'_>, group: &GroupId, old: Option<String>, new: Option<String>) {
+fn follow(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    old: Option<String>,
+    new: Option<String>,
+) {
     fencing::forget_unused(turn, group, old.into_iter().collect());
     let known = consumer_group(turn.hard(), group.as_str());
     let is_unresolved =
         |pattern: &String| known.is_none_or(|group| !group.resolved.contains_key(pattern));
     let unresolved = new.into_iter().filter(is_unresolved).collect();
-    epoch::resolve(turn, group, unresolved);
+    epoch::resolve(shard, turn, group, unresolved);
 }
 
 /// What a heartbeat does for its group whatever it says: matches patterns with new topics, and looks whether subscribed
 /// topics have changed. Costs nothing unless one of them is due.
 fn maintain(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     let matched_anew = match patterns_due(shard, turn, id) {
-        Some(patterns) => epoch::resolve(turn, id, patterns),
+        Some(patterns) => epoch::resolve(shard, turn, id, patterns),
         None => false,
     };
     if matched_anew || sessions(shard, id).refresh_metadata {
@@ -129,20 +159,24 @@ fn maintain(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     }
 }
 
-/// All patterns of the group, if it is time to match them: some never were, topics have changed, or it was long ago.
+/// All patterns of the group, if it is time to match them.
 fn patterns_due(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Vec<String>> {
     let group = consumer_group(turn.hard(), id.as_str())?;
-    let now_ms = turn.now.wall.get();
+    let is_due = are_patterns_due(shard, group, turn.now.wall);
+    is_due.then(|| group.patterns().map(str::to_owned).collect())
+}
+
+/// True if some patterns were never matched, topics have changed, or it was long ago.
+fn are_patterns_due(shard: &Groups, group: &ConsumerGroup, now: Timestamp) -> bool {
     let last = group.resolved.values().next();
     let last_ms = last.map_or(i64::MIN, |last| last.timestamp.get());
-    if group.patterns().len() == 0 || now_ms <= last_ms.saturating_add(PATTERN_REFRESH_MIN_MS) {
-        return None;
+    if group.patterns().len() == 0 || now.get() <= last_ms.saturating_add(PATTERN_REFRESH_MIN_MS) {
+        return false;
     }
     let interval_ms = i64::from(shard.settings.consumer_regex_refresh_interval_ms);
-    let is_due = group.patterns().len() != group.resolved.len()
+    group.patterns().len() != group.resolved.len()
         || last.is_some_and(|last| last.version < shard.consumer_topics.changed_at)
-        || now_ms > last_ms.saturating_add(interval_ms);
-    is_due.then(|| group.patterns().map(str::to_owned).collect())
+        || now.get() > last_ms.saturating_add(interval_ms)
 }
 
 /// The assignor of the next target.

@@ -1,19 +1,15 @@
 //! Describing, listing and deleting groups, whatever their protocol.
 
-use std::collections::HashSet;
-
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
-use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
 use super::kind::GroupKind;
-use super::{GroupOverview, GroupReply, GroupTurn, Groups, GroupsHard};
+use super::{GroupFilter, GroupReply, GroupSummary, GroupTurn, Groups};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{GroupId, classic, consumer, offsets};
-use crate::types::TopicPartition;
 
 /// First version of DescribeGroups that says that there is no such group; before, it is a dead one.
 const DESCRIBE_NOT_FOUND_FROM: i16 = 6;
@@ -109,72 +105,17 @@ pub(super) fn list(
     types: &[String],
     token: Token,
 ) {
-    let hard = turn.hard();
-    let mut listed = Vec::new();
-    for (group, kind) in all(shard, hard) {
-        let (state, group_type) = (kind.state(shard, hard, group), kind.group_type());
-        if matches(states, state) && matches(types, group_type) {
-            listed.push(
-                ListedGroup::default()
-                    .with_group_id(text(group.as_str()).into())
-                    .with_protocol_type(protocol_type(shard, group, kind))
-                    .with_group_state(StrBytes::from_static_str(state))
-                    .with_group_type(StrBytes::from_static_str(group_type)),
-            );
-        }
-    }
+    let filter = GroupFilter::new(states, types);
+    let wanted = shard.summaries(turn.hard()).filter(|group| filter.matches(group));
+    let listed = wanted.map(GroupSummary::listed).collect();
     turn.answer(token, GroupReply::List(listed));
 }
 
-fn matches(names: &[String], name: &str) -> bool {
-    names.is_empty() || names.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name))
-}
-
-fn protocol_type(shard: &Groups, group: &GroupId, kind: GroupKind) -> StrBytes {
-    match kind {
-        GroupKind::Classic => text(classic::protocol_type(shard, group)),
-        GroupKind::Consumer => StrBytes::from_static_str("consumer"),
-        GroupKind::Simple => StrBytes::default(),
-    }
-}
-
-/// Everything that metrics show.
+/// Every group with all its offsets.
 pub(super) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
     let hard = turn.hard();
-    let shown = |(group, kind): (&GroupId, GroupKind)| GroupOverview {
-        group: group.clone(),
-        group_type: kind.group_type(),
-        state: kind.state(shard, hard, group),
-        members: kind.members(shard, hard, group),
-        offsets: hard.offsets.of_group(group.as_str()).map(position).collect(),
-    };
-    let groups = all(shard, hard).map(shown).collect();
+    let groups = shard.summaries(hard).map(|group| group.overview(hard)).collect();
     turn.answer(token, GroupReply::Overview(groups));
-}
-
-fn position(committed: offsets::CommittedOffset<'_>) -> (TopicPartition, crate::types::Offset) {
-    let topic = committed.topic.clone();
-    (TopicPartition { topic, partition: committed.partition }, committed.offset)
-}
-
-/// Every group of the shard, once.
-fn all<'a>(
-    shard: &'a Groups,
-    hard: &'a GroupsHard,
-) -> impl Iterator<Item = (&'a GroupId, GroupKind)> {
-    let mut seen = HashSet::new();
-    names(shard, hard).filter_map(move |group| {
-        let kind = GroupKind::of(shard, hard, group.as_str())?;
-        seen.insert(group).then_some((group, kind))
-    })
-}
-
-/// Names of all groups of the shard; some come twice.
-pub(in crate::coordinator) fn names<'a>(
-    shard: &'a Groups,
-    hard: &'a GroupsHard,
-) -> impl Iterator<Item = &'a GroupId> {
-    hard.groups.keys().chain(shard.classic.keys()).chain(hard.offsets.groups())
 }
 
 fn message(group: &GroupId, why: &str) -> StrBytes {

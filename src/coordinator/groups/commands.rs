@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
     SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, TransactionalId};
@@ -98,6 +99,31 @@ pub enum GroupCommand {
     },
     /// Every group of this shard with its members and offsets, for metrics.
     Overview,
+}
+
+impl GroupCommand {
+    /// The group that the command is about, if it is about one.
+    pub(super) fn group_id(&self) -> Option<StrBytes> {
+        let id = match self {
+            Self::Join(call) => &call.request.group_id,
+            Self::Sync(call) => &call.request.group_id,
+            Self::Heartbeat(call) => &call.request.group_id,
+            Self::Leave(call) => &call.request.group_id,
+            Self::ConsumerHeartbeat(call) => &call.request.group_id,
+            Self::CommitOffsets(call) => &call.request.group_id,
+            Self::CommitInTransaction(call) => &call.request.group_id,
+            Self::FetchOffsets { group, .. } => &group.group_id,
+            Self::DeleteOffsets(request) => &request.group_id,
+            Self::DeleteGroup(group)
+            | Self::DescribeClassic { group, .. }
+            | Self::DescribeConsumer(group) => return Some(group.to_string().into()),
+            Self::TransactionVerified { .. }
+            | Self::EndTransaction(_)
+            | Self::List { .. }
+            | Self::Overview => return None,
+        };
+        Some(id.0.clone())
+    }
 }
 
 /// What a shard answers: the variant of the command's name.

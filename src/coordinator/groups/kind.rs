@@ -18,7 +18,7 @@ pub(in crate::coordinator) enum GroupKind {
 }
 
 impl GroupKind {
-    /// The group's kind; `None` if there is no such group.
+    /// The kind of a group that is not packed; `None` if there is no such group.
     pub(in crate::coordinator) fn of(
         shard: &Groups,
         hard: &GroupsHard,

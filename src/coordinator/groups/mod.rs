@@ -6,7 +6,10 @@
 mod admin;
 mod commands;
 mod growth;
+mod idle;
 mod kind;
+mod listing;
+mod oversized;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -14,21 +17,28 @@ mod tests;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(super) use admin::{delete as delete_group, names};
+pub(super) use admin::delete as delete_group;
 pub use commands::{
     Call, Client, GroupCommand, GroupErrand, GroupOverview, GroupReply, MarkerError,
     VerifyTransaction,
 };
+pub(super) use idle::{IdleGroup, with_group};
 pub(super) use kind::GroupKind;
+pub(crate) use listing::{GroupFilter, GroupSummary};
+pub(super) use oversized::check_reply;
 pub use settings::{GroupSettings, Migration};
 
 use super::classic::{ClassicGroup, ClassicTimer};
 use super::consumer::{ConsumerGroup, ConsumerSessions, ConsumerTimer, SeenTopics};
-use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Token, Turn};
+use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token, Turn};
 use super::offsets::{CommittedOffsets, Deletions, ExpiryRound, KnownProducers, Verifications};
+use super::packed::PackedMap;
 use super::records::{self, ClassicGroupValue, GroupRecord};
 use super::{Footprint, GroupId, classic, consumer, offsets};
 use crate::observe::Metrics;
+
+/// At most how much larger a packed group and its offsets become when they are unpacked.
+pub(crate) const UNPACKED_GROUP_BYTES_MAX: usize = offsets::PACKED_GROUP_BYTES_MAX;
 
 /// A turn on a shard of groups.
 pub type GroupTurn<'a> = Turn<'a, Groups>;
@@ -62,12 +72,16 @@ pub struct Groups {
 /// What the records of a shard add up to.
 #[derive(Debug, Default)]
 pub struct GroupsHard {
-    /// Groups. Changed by `GroupsHard::put` and its like only.
+    /// Groups, except for empty ones that are packed. Changed by `GroupsHard::put` and its like only.
     pub groups: HashMap<GroupId, HardGroup>,
     /// Committed offsets; a group may have some without being in `groups`.
     pub offsets: CommittedOffsets,
     /// About how much memory `groups` takes.
     groups_bytes: usize,
+    /// Empty groups, see `idle`.
+    pub(super) idle: PackedMap,
+    /// The only group in `groups` that may be empty.
+    last_used: Option<GroupId>,
 }
 
 /// A group as its records say.
@@ -152,15 +166,9 @@ fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
     matches!(turn.hard().groups.get(group), Some(HardGroup::Consumer(_)))
 }
 
-impl Machine for Groups {
-    type Command = GroupCommand;
-    type Reply = GroupReply;
-    type Record = GroupRecord;
-    type Hard = GroupsHard;
-    type Timer = GroupTimer;
-    type Errand = GroupErrand;
-
-    fn decide(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
+impl Groups {
+    /// Carries out a command whose group is unpacked.
+    fn dispatch(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
         use GroupCommand as Ask;
         match command {
             Ask::Join(call) if is_consumer(turn, &call.request.group_id) => {
@@ -210,11 +218,40 @@ impl Machine for Groups {
             Ask::Overview => admin::overview(self, turn, token),
         }
     }
+}
+
+impl Machine for Groups {
+    type Command = GroupCommand;
+    type Reply = GroupReply;
+    type Record = GroupRecord;
+    type Hard = GroupsHard;
+    type Timer = GroupTimer;
+    type Errand = GroupErrand;
+
+    fn decide(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
+        if let Some(refusal) = oversized::refusal(turn, &command) {
+            return turn.answer(token, refusal);
+        }
+        match command.group_id() {
+            Some(id) => {
+                with_group(self, turn, &id, |shard, turn| shard.dispatch(turn, command, token))
+            }
+            None => self.dispatch(turn, command, token),
+        }
+    }
 
     fn expired(&mut self, turn: &mut GroupTurn<'_>, timer: GroupTimer) {
         match timer {
-            GroupTimer::Classic(group, timer) => classic::expired(self, turn, &group, timer),
-            GroupTimer::Consumer(group, timer) => consumer::expired(self, turn, &group, timer),
+            GroupTimer::Classic(group, timer) => {
+                with_group(self, turn, group.as_str(), |shard, turn| {
+                    classic::expired(shard, turn, &group, timer);
+                });
+            }
+            GroupTimer::Consumer(group, timer) => {
+                with_group(self, turn, group.as_str(), |shard, turn| {
+                    consumer::expired(shard, turn, &group, timer);
+                });
+            }
             GroupTimer::OffsetExpiry => offsets::expire(self, turn),
             GroupTimer::Deletions => offsets::go_on(self, turn),
             GroupTimer::ProducerExpiry => offsets::expire_producers(self, turn),
@@ -242,6 +279,7 @@ impl Machine for Groups {
                 hard.offsets.apply(group, topic, *partition, value.as_ref());
             }
             Entry::Record(GroupRecord::ClassicGroup { group, value }) => {
+                hard.unpack(group);
                 classic::apply(hard, group, value.as_ref());
             }
             Entry::Record(record) => consumer::apply(hard, record),
@@ -261,10 +299,27 @@ impl Machine for Groups {
     fn state_bytes(&self, hard: &GroupsHard) -> usize {
         let waiting = self.verifications.waiting_bytes();
         let soft = self.footprint.bytes() + self.producers.footprint_bytes() + waiting;
-        soft + hard.groups_bytes + hard.offsets.footprint_bytes()
+        soft + hard.groups_bytes + hard.idle.footprint_bytes() + hard.offsets.footprint_bytes()
     }
 
     fn grows(&self, hard: &GroupsHard, command: &GroupCommand) -> bool {
         growth::grows(self, hard, command)
+    }
+
+    fn may_start_batch(record: &GroupRecord) -> bool {
+        matches!(record, GroupRecord::OffsetCommit { .. })
+    }
+
+    fn is_slow(&self, hard: &GroupsHard, command: &GroupCommand, now: Now) -> bool {
+        match command {
+            GroupCommand::ConsumerHeartbeat(Call { request, .. }) => {
+                let pattern = request.subscribed_topic_regex.as_deref();
+                consumer::may_match_patterns(self, hard, &request.group_id, pattern, now.wall)
+            }
+            GroupCommand::Join(Call { request, .. }) => {
+                consumer::may_match_patterns(self, hard, &request.group_id, None, now.wall)
+            }
+            _ => matches!(command, GroupCommand::List { .. } | GroupCommand::Overview),
+        }
     }
 }

@@ -9,6 +9,7 @@ use kafka_protocol::messages::offset_commit_response::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
+use super::{admission, deletions};
 use crate::coordinator::groups::{Call, GroupKind, GroupReply, GroupTurn, Groups};
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
@@ -25,7 +26,12 @@ pub(in crate::coordinator) fn commit(
     call: &Call<OffsetCommitRequest>,
     token: Token,
 ) {
-    let allowed = check(shard, turn, call);
+    let sizes = call.request.topics.iter().flat_map(|topic| {
+        let metadata = topic.partitions.iter().map(|at| at.committed_metadata.as_deref());
+        metadata.map(|metadata| topic.name.len() + metadata.map_or(0, str::len))
+    });
+    let allowed = check(shard, turn, call)
+        .and_then(|()| admission::check_size(turn, &call.request.group_id, sizes));
     let group = GroupId::new(&call.request.group_id);
     let topics = call.request.topics.iter().map(|topic| match allowed {
         Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),
@@ -63,21 +69,22 @@ fn commit_topic(
     let now = turn.now.wall;
     let expire_timestamp = (retention_ms != DEFAULT_RETENTION)
         .then(|| Timestamp::new(now.get().saturating_add(retention_ms)));
-    let topic_id = match expire_timestamp {
-        None => Uuid::from_bytes(asked.topic_id.into_bytes()),
-        // The record that says when it expires has no place for it, and what is in memory is what the log says.
-        Some(_) => Uuid::ZERO,
-    };
+    let topic_id = known.map_or(Uuid::ZERO, |known| known.id);
+    let asked_id = Uuid::from_bytes(asked.topic_id.into_bytes());
+    // The topic was deleted, and perhaps created again, while the request was queued.
+    let topic = topic.filter(|_| asked_id.is_zero() || asked_id == topic_id);
     answer(asked, |partition| {
         let topic = topic.clone().ok_or(ResponseError::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");
         if is_longer(metadata, shard.settings.offset_metadata_max_bytes) {
             return Err(ResponseError::OffsetMetadataTooLarge);
         }
+        let index = PartitionIndex::new(partition.partition_index);
+        deletions::before_commit(shard, turn, group, &topic, index);
         turn.write(GroupRecord::OffsetCommit {
             group: group.clone(),
             topic,
-            partition: PartitionIndex::new(partition.partition_index),
+            partition: index,
             value: Some(OffsetCommitValue {
                 offset: Offset::new(partition.committed_offset),
                 leader_epoch: LeaderEpoch::new(partition.committed_leader_epoch),

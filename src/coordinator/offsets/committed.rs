@@ -1,15 +1,18 @@
 //! The committed offsets of a shard: what its records of types 0 and 1 add up to.
 //!
-//! An offset costs 32 bytes, and a box where it has metadata or an expiry of its own; a topic of a group another 64 or so, names
-//! of topics being shared between groups. Measured, names and allocator included: 37 bytes an offset in one large group, 60 to
-//! 70 in groups of ten partitions, 245 alone in its group; metadata adds 80. Everything is kept sorted, so that answers come
-//! in a fixed order.
+//! A group of at most [`PACKED_OFFSETS_MAX`] offsets is packed (`packing`): about 15 bytes beside its
+//! name, and 8 to 12 for each offset. It is read in place and unpacked for a write, until another
+//! group is written. In a larger group an offset costs 37 bytes, and 80 more with metadata.
+//! Everything is kept sorted, so that responses come in a fixed order.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::sync::OnceLock;
 
+use super::packing::{TopicKey, TopicTable};
 use super::pending::PendingOffsets;
 use crate::coordinator::GroupId;
 use crate::coordinator::machine::Outcome;
+use crate::coordinator::packed::{PackedMap, ScanCursor};
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::types::{
     LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
@@ -18,8 +21,14 @@ use crate::types::{
 /// Committed offsets of a shard, by group, topic and partition; those of open transactions beside them.
 #[derive(Debug, Default)]
 pub struct CommittedOffsets {
-    groups: HashMap<GroupId, GroupOffsets>,
-    topics: TopicUses,
+    /// Large groups, and the one that was written last.
+    unpacked: HashMap<GroupId, GroupOffsets>,
+    unpacked_bytes: usize,
+    last_written: Option<GroupId>,
+    packed: PackedMap,
+    /// The names in `packed`, for the accessor that returns references. The broker never fills it.
+    packed_ids: OnceLock<Vec<GroupId>>,
+    topics: TopicTable,
     pending: PendingOffsets,
 }
 
@@ -37,20 +46,16 @@ pub struct CommittedOffset<'a> {
     pub expire_timestamp: Option<Timestamp>,
 }
 
-/// How many groups have offsets of a topic. A topic that was created again is another one.
-#[derive(Debug, Default)]
-struct TopicUses {
-    counts: HashMap<(TopicName, TopicId), usize>,
-    /// About how much memory all groups take.
-    bytes: usize,
-}
+/// A packed group is searched linearly and copied for each write, so it must be small.
+const PACKED_OFFSETS_MAX: usize = 128;
+
+/// The same for what it takes unpacked, metadata included.
+pub(crate) const PACKED_GROUP_BYTES_MAX: usize = 24 * 1024;
 
 /// A group with offsets; its name is extra.
 const GROUP_BYTES: usize = 90;
 /// A topic of a group.
-const TOPIC_BYTES: usize = 72;
-/// A topic of the shard; its name is extra.
-const USE_BYTES: usize = 72;
+const TOPIC_BYTES: usize = 80;
 /// An offset, and what it takes beside if it has fields that are rare; metadata is extra.
 const OFFSET_BYTES: usize = size_of::<PartitionOffset>() + 5;
 const RARE_BYTES: usize = size_of::<RareFields>() + 16;
@@ -59,14 +64,16 @@ const RARE_BYTES: usize = size_of::<RareFields>() + 16;
 #[derive(Debug, Default)]
 struct GroupOffsets {
     topics: Vec<TopicOffsets>,
+    /// About how much memory `topics` takes.
+    bytes: usize,
 }
 
 #[derive(Debug)]
 struct TopicOffsets {
     topic: TopicName,
     id: TopicId,
-    /// By partition.
-    partitions: Vec<PartitionOffset>,
+    /// By partition. Large groups are deleted from the front.
+    partitions: VecDeque<PartitionOffset>,
 }
 
 #[derive(Debug)]
@@ -136,28 +143,62 @@ impl CommittedOffsets {
         topic: &str,
         partition: PartitionIndex,
     ) -> Option<CommittedOffset<'_>> {
-        self.groups.get(group)?.get(topic, partition)
+        match self.unpacked.get(group) {
+            Some(offsets) => offsets.get(topic, partition),
+            None => self
+                .topics
+                .unpack(self.packed.get(group)?)
+                .find(|at| at.partition == partition && at.topic.as_str() == topic),
+        }
     }
 
     /// Offsets of a group, by topic and partition.
     pub fn of_group(&self, group: &str) -> impl Iterator<Item = CommittedOffset<'_>> {
-        let topics = self.groups.get(group).map_or(&[][..], |offsets| &offsets.topics);
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| at.with(topic)))
+        let unpacked = self.unpacked.get(group).into_iter().flat_map(GroupOffsets::iter);
+        unpacked.chain(self.topics.unpack(self.packed.get(group).unwrap_or_default()))
     }
 
-    /// Groups that have offsets, committed or in open transactions; a group may come twice.
+    /// Groups that have offsets, committed or in open transactions; a group may come twice. The
+    /// first call after a change copies the names of all small groups.
     pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.groups.keys().chain(self.pending.groups())
+        let copy = || self.packed.iter().map(|(group, _)| group.into()).collect();
+        self.unpacked_groups().chain(self.packed_ids.get_or_init(copy))
+    }
+
+    /// Groups that have offsets, committed or in open transactions, once each.
+    pub(in crate::coordinator) fn group_names(&self) -> impl Iterator<Item = &str> {
+        let packed = self.packed.iter().map(|(group, _)| group);
+        self.unpacked_groups().map(GroupId::as_str).chain(packed)
+    }
+
+    /// Groups with offsets that [`Self::scan_packed`] does not visit, once each.
+    pub(super) fn unpacked_groups(&self) -> impl Iterator<Item = &GroupId> {
+        let only_pending = self.pending.groups().filter(|id| !self.has_committed(id.as_str()));
+        self.unpacked.keys().chain(only_pending)
+    }
+
+    /// The next small groups of a scan.
+    pub(super) fn scan_packed(
+        &self,
+        cursor: &mut ScanCursor,
+        groups_max: usize,
+    ) -> impl Iterator<Item = &str> {
+        self.packed.scan(cursor, groups_max).into_iter().map(|(group, _)| group)
     }
 
     /// True if the group has offsets, committed or in open transactions.
     pub fn has_group(&self, group: &str) -> bool {
-        self.groups.contains_key(group) || self.pending.has_group(group)
+        self.has_committed(group) || self.pending.has_group(group)
+    }
+
+    fn has_committed(&self, group: &str) -> bool {
+        self.unpacked.contains_key(group) || self.packed.contains(group)
     }
 
     /// About how many bytes all of them take.
     pub(in crate::coordinator) fn footprint_bytes(&self) -> usize {
-        self.topics.bytes + self.pending.footprint_bytes()
+        let committed = self.unpacked_bytes + self.packed.footprint_bytes();
+        committed + self.topics.footprint_bytes() + self.pending.footprint_bytes()
     }
 
     /// What open transactions would commit.
@@ -166,8 +207,8 @@ impl CommittedOffsets {
     }
 
     /// Every topic with committed offsets, and its id as the records say.
-    pub(super) fn topics(&self) -> impl Iterator<Item = &(TopicName, TopicId)> {
-        self.topics.counts.keys()
+    pub(super) fn topics(&self) -> impl Iterator<Item = &TopicKey> {
+        self.topics.keys()
     }
 
     /// The groups and partitions with committed offsets of a topic, as its records name it.
@@ -175,12 +216,21 @@ impl CommittedOffsets {
         &self,
         topic: &TopicName,
         id: TopicId,
-    ) -> impl Iterator<Item = (&GroupId, PartitionIndex)> {
-        self.groups.iter().flat_map(move |(group, offsets)| {
+    ) -> impl Iterator<Item = (GroupId, PartitionIndex)> {
+        let unpacked = self.unpacked.iter().flat_map(move |(group, offsets)| {
             let at = offsets.find(topic, id).ok();
-            let partitions = at.map_or(&[][..], |at| &offsets.topics[at].partitions);
-            partitions.iter().map(move |offset| (group, offset.partition))
-        })
+            let partitions = at.into_iter().flat_map(|at| &offsets.topics[at].partitions);
+            partitions.map(move |offset| (group.clone(), offset.partition))
+        });
+        let packed = self.packed.iter().flat_map(move |(group, packed)| {
+            let mut shared: Option<GroupId> = None;
+            let offsets = self.topics.unpack(packed);
+            offsets
+                .filter(move |at| at.topic_id == id && at.topic == topic)
+                .map(move |at| (shared.get_or_insert_with(|| group.into()).clone(), at.partition))
+        });
+        let is_used = self.topics.contains(&(topic.clone(), id));
+        is_used.then(|| unpacked.chain(packed)).into_iter().flatten()
     }
 
     fn put(
@@ -190,32 +240,85 @@ impl CommittedOffsets {
         partition: PartitionIndex,
         value: &OffsetCommitValue,
     ) {
-        // Looked up first: almost always the group is known, and its name need not be shared.
-        if !self.groups.contains_key(group) {
-            self.topics.bytes += GROUP_BYTES + group.as_str().len();
-            self.groups.insert(group.clone(), GroupOffsets::default());
-        }
-        let offsets = self.groups.get_mut(group).expect("inserted above");
-        offsets.remove_but(topic, partition, Some(value.topic_id), &mut self.topics);
-        offsets.put(
+        let (metadata, id) = (value.metadata.as_str(), value.topic_id);
+        let OffsetCommitValue { offset, leader_epoch, commit_timestamp, expire_timestamp, .. } =
+            *value;
+        let committed = CommittedOffset {
             topic,
-            PartitionOffset::new(partition, value),
-            value.topic_id,
-            &mut self.topics,
-        );
+            topic_id: id,
+            partition,
+            offset,
+            leader_epoch,
+            metadata,
+            commit_timestamp,
+            expire_timestamp,
+        };
+        self.change(group, |offsets, topics| {
+            offsets.remove_but(topic, partition, Some(id), topics);
+            offsets.put(&committed, || topics.acquire(topic, id));
+        });
     }
 
     fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
-        let Some(offsets) = self.groups.get_mut(group) else { return };
-        offsets.remove_but(topic, partition, None, &mut self.topics);
-        if offsets.topics.is_empty() {
-            self.topics.bytes -= GROUP_BYTES + group.as_str().len();
-            self.groups.remove(group);
+        if self.has_committed(group.as_str()) {
+            self.change(group, |offsets, topics| {
+                offsets.remove_but(topic, partition, None, topics)
+            });
         }
+    }
+
+    /// Changes the offsets of a group, which exists from its first offset to its last.
+    fn change(&mut self, group: &GroupId, change: impl FnOnce(&mut GroupOffsets, &mut TopicTable)) {
+        if self.last_written.as_ref() != Some(group) {
+            self.pack_last_written();
+            self.unpack(group);
+            self.last_written = Some(group.clone());
+        }
+        let offsets = self.unpacked.get_mut(group).expect("the last written group is unpacked");
+        self.unpacked_bytes -= offsets.bytes;
+        change(offsets, &mut self.topics);
+        self.unpacked_bytes += offsets.bytes;
+        if offsets.topics.is_empty() {
+            self.unpacked.remove(group);
+            self.unpacked_bytes -= GROUP_BYTES + group.as_str().len();
+            self.last_written = None;
+        }
+    }
+
+    pub(in crate::coordinator) fn pack_last_written(&mut self) {
+        self.packed_ids.take();
+        let Some(group) = self.last_written.take() else { return };
+        let offsets = &self.unpacked[&group];
+        if offsets.bytes > PACKED_GROUP_BYTES_MAX
+            || offsets.iter().nth(PACKED_OFFSETS_MAX).is_some()
+        {
+            return;
+        }
+        let packed = self.topics.pack(&offsets.iter().collect::<Vec<_>>());
+        self.packed.insert(group.as_str(), packed.as_bytes());
+        self.unpacked_bytes -= GROUP_BYTES + group.as_str().len() + offsets.bytes;
+        self.unpacked.remove(&group);
+    }
+
+    fn unpack(&mut self, group: &GroupId) {
+        if self.unpacked.contains_key(group) {
+            return;
+        }
+        let packed = self.packed.remove(group.as_str()).unwrap_or_default();
+        let mut offsets = GroupOffsets::default();
+        for committed in self.topics.unpack(&packed) {
+            offsets.put(&committed, || committed.topic.clone());
+        }
+        self.unpacked_bytes += GROUP_BYTES + group.as_str().len() + offsets.bytes;
+        self.unpacked.insert(group.clone(), offsets);
     }
 }
 
 impl GroupOffsets {
+    fn iter(&self) -> impl Iterator<Item = CommittedOffset<'_>> {
+        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| at.with(topic)))
+    }
+
     fn find(&self, topic: &TopicName, id: TopicId) -> Result<usize, usize> {
         self.topics.binary_search_by(|known| (&known.topic, known.id).cmp(&(topic, id)))
     }
@@ -229,23 +332,21 @@ impl GroupOffsets {
         })
     }
 
-    fn put(
-        &mut self,
-        topic: &TopicName,
-        offset: PartitionOffset,
-        id: TopicId,
-        uses: &mut TopicUses,
-    ) {
-        let at = self.find(topic, id).unwrap_or_else(|at| {
-            let topic = uses.start(topic, id);
+    /// `new_topic` is called for the first offset of a topic, and returns the name to keep.
+    fn put(&mut self, committed: &CommittedOffset<'_>, new_topic: impl FnOnce() -> TopicName) {
+        let id = committed.topic_id;
+        let at = self.find(committed.topic, id).unwrap_or_else(|at| {
+            self.bytes += TOPIC_BYTES;
             // One at a time: most groups have one topic, most topics one partition or a few.
             self.topics.reserve_exact(usize::from(self.topics.is_empty()));
-            self.topics.insert(at, TopicOffsets { topic, id, partitions: Vec::new() });
+            let topic = TopicOffsets { topic: new_topic(), id, partitions: VecDeque::new() };
+            self.topics.insert(at, topic);
             at
         });
-        uses.bytes += offset.bytes();
+        let offset = PartitionOffset::new(committed);
+        self.bytes += offset.bytes();
         let old = self.topics[at].put(offset);
-        uses.bytes -= old.map_or(0, |old| old.bytes());
+        self.bytes -= old.map_or(0, |old| old.bytes());
     }
 
     /// Forgets a partition, but not under the id `kept`.
@@ -254,15 +355,16 @@ impl GroupOffsets {
         topic: &TopicName,
         partition: PartitionIndex,
         kept: Option<TopicId>,
-        uses: &mut TopicUses,
+        uses: &mut TopicTable,
     ) {
         let mut at = self.topics.partition_point(|known| known.topic < *topic);
         while let Some(known) = self.topics.get_mut(at).filter(|known| known.topic == *topic) {
             let removed = if kept == Some(known.id) { None } else { known.remove(partition) };
-            uses.bytes -= removed.as_ref().map_or(0, PartitionOffset::bytes);
+            self.bytes -= removed.as_ref().map_or(0, PartitionOffset::bytes);
             if removed.is_some() && known.partitions.is_empty() {
                 let TopicOffsets { topic, id, .. } = self.topics.remove(at);
-                uses.end(topic, id);
+                self.bytes -= TOPIC_BYTES;
+                uses.release(&(topic, id));
             } else {
                 at += 1;
             }
@@ -289,21 +391,21 @@ impl TopicOffsets {
 
     /// What was there.
     fn remove(&mut self, partition: PartitionIndex) -> Option<PartitionOffset> {
-        self.find(partition).ok().map(|at| self.partitions.remove(at))
+        self.find(partition).ok().and_then(|at| self.partitions.remove(at))
     }
 }
 
 impl PartitionOffset {
-    fn new(partition: PartitionIndex, value: &OffsetCommitValue) -> Self {
+    fn new(value: &CommittedOffset<'_>) -> Self {
         let has_rare = !value.metadata.is_empty() || value.expire_timestamp.is_some();
         let rare = || {
             Box::new(RareFields {
-                metadata: value.metadata.as_str().into(),
+                metadata: value.metadata.into(),
                 expire_timestamp: value.expire_timestamp,
             })
         };
         Self {
-            partition,
+            partition: value.partition,
             leader_epoch: value.leader_epoch,
             offset: value.offset,
             commit_timestamp: value.commit_timestamp,
@@ -327,32 +429,6 @@ impl PartitionOffset {
             metadata: rare.map_or("", |rare| &rare.metadata),
             commit_timestamp: self.commit_timestamp,
             expire_timestamp: rare.and_then(|rare| rare.expire_timestamp),
-        }
-    }
-}
-
-impl TopicUses {
-    /// Counts a use of a topic. The name that is given back is the one that all its users share.
-    fn start(&mut self, topic: &TopicName, id: TopicId) -> TopicName {
-        self.bytes += TOPIC_BYTES;
-        let entry = self.counts.entry((topic.clone(), id));
-        let shared = entry.key().0.clone();
-        let count = entry.or_insert(0);
-        if *count == 0 {
-            self.bytes += USE_BYTES + shared.as_str().len();
-        }
-        *count += 1;
-        shared
-    }
-
-    fn end(&mut self, topic: TopicName, id: TopicId) {
-        self.bytes -= TOPIC_BYTES;
-        let key = (topic, id);
-        let count = self.counts.get_mut(&key).expect("every topic of a group is counted");
-        *count -= 1;
-        if *count == 0 {
-            self.bytes -= USE_BYTES + key.0.as_str().len();
-            self.counts.remove(&key);
         }
     }
 }

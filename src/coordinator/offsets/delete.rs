@@ -14,8 +14,7 @@ use crate::coordinator::groups::{GroupKind, GroupReply, GroupTurn, Groups, Group
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::GroupRecord;
 use crate::coordinator::{GroupId, classic};
-use crate::metadata::Image;
-use crate::types::{PartitionIndex, TopicId, TopicName};
+use crate::types::{PartitionIndex, TopicName};
 
 /// OffsetDelete. An offset that does not exist is deleted without an error.
 pub(in crate::coordinator) fn delete(
@@ -105,18 +104,22 @@ pub(in crate::coordinator) fn delete_all(
 
 /// Deletes the offsets of topics that are gone, also where another one has the name now.
 ///
-/// Looks up each topic that has offsets in this shard, whatever the number of groups and partitions.
+/// Looks up each topic that has offsets in this shard, but only after a topic was deleted.
 pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     let (offsets, image) = (&turn.hard().offsets, turn.image);
+    if !shard.deletions.take_notice(image) {
+        return deletions::add_topics(shard, turn, []);
+    }
     let committed = offsets.topics().map(|(topic, id)| (topic, *id));
     let pending = offsets.pending().all().map(|(_, topic, id, _)| (topic, id));
-    let gone = committed.chain(pending).filter(|(topic, id)| !exists(image, topic, *id));
-    let gone: Vec<_> = gone.map(|(topic, id)| (topic.clone(), id)).collect();
+    let mut gone = Vec::new();
+    for (topic, id) in committed.chain(pending) {
+        let current = image.topic(topic.as_str()).map(|known| known.id);
+        if current.is_none_or(|current| current != shard.deletions.identify(topic, id, current)) {
+            gone.push((topic.clone(), id));
+        }
+    }
     deletions::add_topics(shard, turn, gone);
-}
-
-fn exists(image: &Image, topic: &TopicName, id: TopicId) -> bool {
-    image.topic(topic.as_str()).is_some_and(|known| id.is_zero() || known.id == id)
 }
 
 /// The end of an offset.

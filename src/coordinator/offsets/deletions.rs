@@ -1,16 +1,17 @@
 //! Deletions of more offsets than one turn writes: of topics that are gone, and of groups.
 //!
 //! A turn is one batch in the log and holds up every other command of the shard, so it deletes [`RECORDS_PER_TURN`] offsets
-//! at most and a timer brings the next one. Until then offsets of a topic that is gone may still be told to those who ask for all
-//! offsets of their group, as with Kafka. A group is deleted behind its offsets, and answered then; a member that joins in
+//! at most and a timer brings the next one. Until then offsets of a topic that is gone are hidden from OffsetFetch.
+//! A group is deleted behind its offsets, and answered then; a member that joins in
 //! between keeps it, without the offsets that are gone by then.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use super::delete::tombstone;
 use crate::coordinator::GroupId;
-use crate::coordinator::groups::{GroupTimer, GroupTurn, Groups, delete_group};
+use crate::coordinator::groups::{GroupTimer, GroupTurn, Groups, delete_group, with_group};
 use crate::coordinator::machine::Token;
+use crate::metadata::Image;
 use crate::types::{PartitionIndex, TopicId, TopicName};
 
 /// Offsets that one turn deletes.
@@ -25,6 +26,51 @@ const TURN_GAP_MS: i64 = 1;
 pub struct Deletions {
     topics: BTreeSet<(TopicName, TopicId)>,
     groups: VecDeque<(GroupId, Token)>,
+    /// For offsets whose records have no topic id: the id that the name had when the shard was loaded.
+    assumed_ids: HashMap<TopicName, TopicId>,
+    /// The most recently deleted topic at the last check.
+    last_removed: Option<TopicId>,
+    has_checked: bool,
+}
+
+impl Deletions {
+    /// True the first time, and whenever a topic was deleted since the previous call.
+    pub(super) fn take_notice(&mut self, image: &Image) -> bool {
+        let last_removed = image.removed_topics.back().copied();
+        let was_checked = std::mem::replace(&mut self.has_checked, true);
+        std::mem::replace(&mut self.last_removed, last_removed) != last_removed || !was_checked
+    }
+
+    /// The id of the topic that an offset with the recorded id `id` belongs to.
+    pub(super) fn identify(&mut self, topic: &TopicName, id: TopicId, current: TopicId) -> TopicId {
+        if id.is_zero() { *self.assumed_ids.entry(topic.clone()).or_insert(current) } else { id }
+    }
+
+    /// True for a topic that is gone and whose offsets are still being deleted.
+    pub(super) fn is_deleted(&self, topic: &TopicName, id: TopicId) -> bool {
+        !self.topics.is_empty() && self.topics.contains(&(topic.clone(), id))
+    }
+}
+
+/// Deletes what a partition still has of a deleted topic, before an offset of its successor is
+/// written. A later tombstone would take the new offset with it.
+pub(super) fn before_commit(
+    shard: &Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    topic: &TopicName,
+    partition: PartitionIndex,
+) {
+    if shard.deletions.topics.is_empty() {
+        return;
+    }
+    let offsets = &turn.hard().offsets;
+    let committed = offsets.get(group.as_str(), topic.as_str(), partition).map(|at| at.topic_id);
+    let pending = offsets.pending().topic_ids(group.as_str(), topic.as_str(), partition);
+    if pending.chain(committed).any(|id| shard.deletions.is_deleted(topic, id)) {
+        turn.write(tombstone(group, topic, partition));
+        shard.metrics.group_offset_deletions.increment();
+    }
 }
 
 /// How far a deletion has come.
@@ -61,7 +107,9 @@ pub(in crate::coordinator) fn add_group(
 pub(in crate::coordinator) fn go_on(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete_topics(shard, turn);
     if let Some((group, token)) = shard.deletions.groups.pop_front() {
-        delete_group(shard, turn, &group, token);
+        with_group(shard, turn, group.as_str(), |shard, turn| {
+            delete_group(shard, turn, &group, token);
+        });
     }
     if !shard.deletions.groups.is_empty() {
         turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
@@ -93,7 +141,7 @@ fn of_topic(
     most: usize,
 ) -> BTreeSet<(GroupId, PartitionIndex)> {
     let offsets = &turn.hard().offsets;
-    let committed = offsets.of_topic(topic, id).map(|(group, at)| (group.clone(), at));
+    let committed = offsets.of_topic(topic, id);
     let pending = offsets.pending().all().filter(|(_, name, of, _)| (*name, *of) == (topic, id));
     let pending = pending.map(|(group, _, _, at)| (group.clone(), at));
     let mut doomed = BTreeSet::new();
@@ -114,7 +162,8 @@ pub(in crate::coordinator) fn delete_some(
 ) -> Progress {
     let offsets = &turn.hard().offsets;
     let pending = offsets.pending().of_group(group.as_str());
-    if offsets.of_group(group.as_str()).count() + pending.count() <= RECORDS_PER_TURN {
+    let committed = offsets.of_group(group.as_str()).take(RECORDS_PER_TURN + 1);
+    if committed.count() + pending.take(RECORDS_PER_TURN + 1).count() <= RECORDS_PER_TURN {
         return Progress::Last;
     }
     let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));

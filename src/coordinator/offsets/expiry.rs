@@ -7,12 +7,18 @@ use super::delete::tombstone;
 use super::deletions::RECORDS_PER_TURN;
 use super::{CommittedOffset, delete, producers};
 use crate::coordinator::classic::OffsetExpiry;
-use crate::coordinator::groups::{GroupKind, GroupTimer, GroupTurn, Groups, names};
+use crate::coordinator::groups::{
+    GroupKind, GroupTimer, GroupTurn, Groups, GroupsHard, IdleGroup, with_group,
+};
+use crate::coordinator::packed::ScanCursor;
 use crate::coordinator::{GroupId, classic};
 use crate::types::{PartitionIndex, Timestamp, TopicName};
 
 /// Groups and offsets that one turn looks at; a group with more offsets is looked at whole.
 const LOOKS_PER_TURN: usize = 1_000;
+
+/// Packed groups that are checked at a time.
+const SCAN_STEP: usize = 64;
 
 /// Between two turns of a round, so that commands come in between.
 const TURN_GAP_MS: i64 = 1;
@@ -21,6 +27,16 @@ const TURN_GAP_MS: i64 = 1;
 #[derive(Debug, Default)]
 pub struct ExpiryRound {
     groups: Vec<GroupId>,
+    idle_groups: ScanCursor,
+    packed_offsets: ScanCursor,
+}
+
+impl ExpiryRound {
+    fn is_finished(&self) -> bool {
+        self.groups.is_empty()
+            && self.idle_groups.is_finished()
+            && self.packed_offsets.is_finished()
+    }
 }
 
 /// The shard was just read: drops what belongs to topics that went away meanwhile, and sets the timers of expiry.
@@ -32,31 +48,82 @@ pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_
 
 /// Drops offsets whose time has come, and groups that have nothing left.
 pub(in crate::coordinator) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
-    let mut groups = std::mem::take(&mut shard.expiry.groups);
-    if groups.is_empty() {
-        groups = names(shard, turn.hard()).cloned().collect();
+    let mut round = std::mem::take(&mut shard.expiry);
+    if round.is_finished() {
+        let hard = turn.hard();
+        let simple =
+            hard.offsets.unpacked_groups().filter(|id| !shard.has_record(hard, id.as_str()));
+        let groups = shard.unpacked_ids(hard).chain(simple).cloned().collect();
+        round = ExpiryRound {
+            groups,
+            idle_groups: ScanCursor::START,
+            packed_offsets: ScanCursor::START,
+        };
     }
     let mut looks = 0;
-    while looks < LOOKS_PER_TURN
-        && let Some(group) = groups.pop()
-    {
-        looks += 1 + expire_group(shard, turn, &group);
+    while looks < LOOKS_PER_TURN && !round.is_finished() {
+        looks += match round.groups.pop() {
+            Some(id) => with_group(shard, turn, id.as_str(), |shard, turn| {
+                1 + expire_group(shard, turn, &id, &mut round)
+            }),
+            None => scan_packed(shard, turn.hard(), turn.now.wall, &mut round),
+        };
     }
-    let delay_ms = match groups.is_empty() {
+    let delay_ms = match round.is_finished() {
         true => shard.settings.offsets_retention_check_interval_ms,
         false => TURN_GAP_MS,
     };
-    shard.expiry.groups = groups;
+    shard.expiry = round;
     turn.set_timer(GroupTimer::OffsetExpiry, delay_ms);
 }
 
+/// Checks the next packed groups in place and queues those with something to expire. Returns the
+/// number of groups checked.
+fn scan_packed(
+    shard: &Groups,
+    hard: &GroupsHard,
+    now: Timestamp,
+    round: &mut ExpiryRound,
+) -> usize {
+    let groups: Vec<_> = if round.idle_groups.is_finished() {
+        let groups = hard.offsets.scan_packed(&mut round.packed_offsets, SCAN_STEP);
+        let simple = groups.filter(|id| !shard.has_record(hard, id));
+        simple.map(|id| (id, OffsetExpiry::Committed)).collect()
+    } else {
+        let groups = hard.idle.scan(&mut round.idle_groups, SCAN_STEP).into_iter();
+        groups.map(|(id, packed)| (id, expiry_of_idle(IdleGroup::of(packed)))).collect()
+    };
+    for &(id, expiry) in &groups {
+        let is_due = |at| is_expired(&at, expiry, now, shard.settings.offsets_retention_ms);
+        if !hard.offsets.has_group(id) || hard.offsets.of_group(id).any(is_due) {
+            round.groups.push(id.into());
+        }
+    }
+    groups.len().max(SCAN_STEP / 2)
+}
+
+fn expiry_of_idle(group: IdleGroup<'_>) -> OffsetExpiry {
+    if group.protocol_type.is_empty() || group.empty_since.get() < 0 {
+        OffsetExpiry::Committed
+    } else {
+        OffsetExpiry::Since(group.empty_since)
+    }
+}
+
 /// The number of offsets that were looked at.
-fn expire_group(shard: &mut Groups, turn: &mut GroupTurn<'_>, group: &GroupId) -> usize {
+fn expire_group(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    round: &mut ExpiryRound,
+) -> usize {
     let Some(kind) = GroupKind::of(shard, turn.hard(), group.as_str()) else { return 0 };
     let count = turn.hard().offsets.of_group(group.as_str()).count();
-    let mut doomed = expired(shard, turn, kind, group);
-    // The rest of a large group goes with the next round.
-    doomed.truncate(RECORDS_PER_TURN);
+    let doomed = expired(shard, turn, kind, group);
+    if doomed.len() == RECORDS_PER_TURN {
+        // The rest of a large group goes with the next turn.
+        round.groups.push(group.clone());
+    }
     for (topic, partition) in doomed {
         turn.write(tombstone(group, &topic, partition));
         shard.metrics.group_offset_expirations.increment();
@@ -86,7 +153,10 @@ fn expired(
             && !is_subscribed(committed.topic)
             && !hard.offsets.pending().is_unstable(group.as_str(), topic, partition)
     });
-    doomed.map(|committed| (committed.topic.clone(), committed.partition)).collect()
+    doomed
+        .take(RECORDS_PER_TURN)
+        .map(|committed| (committed.topic.clone(), committed.partition))
+        .collect()
 }
 
 fn is_expired(

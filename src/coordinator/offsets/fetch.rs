@@ -1,5 +1,7 @@
 //! OffsetFetch.
 
+use std::collections::HashMap;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -9,8 +11,10 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{CommittedOffset, CommittedOffsets};
-use crate::coordinator::groups::{GroupKind, GroupReply, GroupTurn, Groups, GroupsHard};
+use super::{CommittedOffset, CommittedOffsets, Deletions};
+use crate::coordinator::groups::{
+    GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_reply,
+};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{classic, consumer};
 use crate::types::{PartitionIndex, TopicName, Uuid};
@@ -36,8 +40,10 @@ pub(in crate::coordinator) fn fetch(
 ) {
     let hard = turn.hard();
     let group = OffsetFetchResponseGroup::default().with_group_id(fetch.group.group_id.clone());
-    let answer = match check(shard, hard, &fetch.group) {
-        Ok(()) => group.with_topics(fetch.topics(&hard.offsets)),
+    let allowed = check(shard, hard, &fetch.group)
+        .and_then(|()| check_reply(turn, &fetch.group.group_id, fetch.reply_bytes(&hard.offsets)));
+    let answer = match allowed {
+        Ok(()) => group.with_topics(fetch.topics(&hard.offsets, &shard.deletions)),
         Err(error) => group.with_error_code(error.code()),
     };
     turn.answer(token, GroupReply::FetchOffsets(answer));
@@ -56,17 +62,35 @@ fn check(
 }
 
 impl Fetch {
-    fn topics(&self, offsets: &CommittedOffsets) -> Vec<OffsetFetchResponseTopics> {
-        match &self.group.topics {
-            Some(topics) => topics.iter().map(|topic| self.asked_topic(offsets, topic)).collect(),
-            None => self.all_topics(offsets),
-        }
+    /// About how much memory the reply takes. Named partitions are limited by the handler, and their
+    /// metadata by what the group has.
+    fn reply_bytes(&self, offsets: &CommittedOffsets) -> usize {
+        let all = self.group.topics.is_none().then(|| offsets.of_group(&self.group.group_id));
+        let row = |at: CommittedOffset<'_>| {
+            size_of::<OffsetFetchResponsePartitions>() + at.metadata.len()
+        };
+        all.into_iter().flatten().map(row).sum()
     }
 
-    fn asked_topic(
+    fn topics(
         &self,
         offsets: &CommittedOffsets,
+        deletions: &Deletions,
+    ) -> Vec<OffsetFetchResponseTopics> {
+        let Some(topics) = &self.group.topics else { return self.all_topics(offsets, deletions) };
+        let mut copies = MetadataCopies::default();
+        topics
+            .iter()
+            .map(|topic| self.asked_topic(offsets, deletions, topic, &mut copies))
+            .collect()
+    }
+
+    fn asked_topic<'a>(
+        &self,
+        offsets: &'a CommittedOffsets,
+        deletions: &Deletions,
         asked: &OffsetFetchRequestTopics,
+        copies: &mut MetadataCopies<'a>,
     ) -> OffsetFetchResponseTopics {
         let id = Uuid::from_bytes(asked.topic_id.into_bytes());
         let partitions = asked.partition_indexes.iter().map(|index| {
@@ -77,9 +101,10 @@ impl Fetch {
             let committed = offsets.get(&self.group.group_id, &asked.name, partition);
             // An offset of a topic of this name that was deleted says nothing about this one.
             let same = |committed: &CommittedOffset<'_>| {
-                id.is_zero() || committed.topic_id.is_zero() || id == committed.topic_id
+                (id.is_zero() || committed.topic_id.is_zero() || id == committed.topic_id)
+                    && !deletions.is_deleted(committed.topic, committed.topic_id)
             };
-            committed.filter(same).map_or_else(|| absent(*index), present)
+            committed.filter(same).map_or_else(|| absent(*index), |at| present(at, copies.of(at)))
         });
         OffsetFetchResponseTopics::default()
             .with_name(asked.name.clone())
@@ -87,10 +112,15 @@ impl Fetch {
             .with_partitions(partitions.collect())
     }
 
-    fn all_topics(&self, offsets: &CommittedOffsets) -> Vec<OffsetFetchResponseTopics> {
+    fn all_topics(
+        &self,
+        offsets: &CommittedOffsets,
+        deletions: &Deletions,
+    ) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let mut last: Option<(&TopicName, Uuid)> = None;
-        for committed in offsets.of_group(&self.group.group_id) {
+        let all = offsets.of_group(&self.group.group_id);
+        for committed in all.filter(|at| !deletions.is_deleted(at.topic, at.topic_id)) {
             let key = (committed.topic, self.shown_id(&committed));
             if last != Some(key) {
                 topics.push(topic(key.0, key.1));
@@ -112,7 +142,7 @@ impl Fetch {
         if self.is_unstable(offsets, committed.topic.as_str(), committed.partition) {
             unstable(committed.partition.get())
         } else {
-            present(committed)
+            present(committed, StrBytes::from_string(committed.metadata.to_owned()))
         }
     }
 
@@ -131,18 +161,32 @@ impl Fetch {
     }
 }
 
+/// The metadata of an offset is copied once, however often the request names its partition.
+#[derive(Default)]
+struct MetadataCopies<'a>(HashMap<(&'a TopicName, PartitionIndex), StrBytes>);
+
+impl<'a> MetadataCopies<'a> {
+    fn of(&mut self, committed: CommittedOffset<'a>) -> StrBytes {
+        if committed.metadata.is_empty() {
+            return StrBytes::default();
+        }
+        let copy = || StrBytes::from_string(committed.metadata.to_owned());
+        self.0.entry((committed.topic, committed.partition)).or_insert_with(copy).clone()
+    }
+}
+
 fn topic(name: &TopicName, id: Uuid) -> OffsetFetchResponseTopics {
     OffsetFetchResponseTopics::default()
         .with_name(StrBytes::from_string(name.as_str().to_owned()).into())
         .with_topic_id(uuid::Uuid::from_bytes(id.to_bytes()))
 }
 
-fn present(committed: CommittedOffset<'_>) -> OffsetFetchResponsePartitions {
+fn present(committed: CommittedOffset<'_>, metadata: StrBytes) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions::default()
         .with_partition_index(committed.partition.get())
         .with_committed_offset(committed.offset.get())
         .with_committed_leader_epoch(committed.leader_epoch.get())
-        .with_metadata(Some(StrBytes::from_string(committed.metadata.to_owned())))
+        .with_metadata(Some(metadata))
 }
 
 fn absent(index: i32) -> OffsetFetchResponsePartitions {

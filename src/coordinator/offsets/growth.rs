@@ -1,9 +1,12 @@
-//! Which commits make the state larger: those of an offset that is not known yet, or with metadata where there was none.
+//! Which commits make the state larger: those of an offset that is not known yet, or with much more metadata.
 
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use super::CommittedOffsets;
 use crate::types::PartitionIndex;
+
+/// Metadata that is not empty may vary up to this length without counting as growth.
+const SHORT_METADATA_BYTES: usize = 256;
 
 /// OffsetCommit.
 pub(in crate::coordinator) fn commit_grows(
@@ -37,5 +40,8 @@ fn is_more(
     metadata: Option<&str>,
 ) -> bool {
     let known = offsets.get(group, topic, PartitionIndex::new(partition));
-    known.is_none_or(|known| known.metadata.is_empty() && metadata.is_some_and(|m| !m.is_empty()))
+    known.is_none_or(|known| match known.metadata.len() {
+        0 => metadata.is_some_and(|metadata| !metadata.is_empty()),
+        len => metadata.is_some_and(|metadata| metadata.len() > len.max(SHORT_METADATA_BYTES)),
+    })
 }

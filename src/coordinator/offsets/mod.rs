@@ -12,6 +12,7 @@
 //! itself, of which there is no record. Offsets of topics that were deleted while nobody looked are dropped when the shard is
 //! read.
 
+mod admission;
 mod commit;
 mod committed;
 mod delete;
@@ -19,6 +20,7 @@ mod deletions;
 mod expiry;
 mod fetch;
 mod growth;
+mod packing;
 mod pending;
 mod producers;
 #[cfg(test)]
@@ -28,6 +30,7 @@ mod verifications;
 mod waiting_commit;
 
 pub(super) use commit::commit;
+pub(crate) use committed::PACKED_GROUP_BYTES_MAX;
 pub use committed::{CommittedOffset, CommittedOffsets};
 pub(super) use delete::{delete, delete_all};
 pub use deletions::Deletions;

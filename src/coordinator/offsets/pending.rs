@@ -46,14 +46,20 @@ impl PendingOffsets {
         partition: PartitionIndex,
         value: &OffsetCommitValue,
     ) {
-        let topics = self.groups.entry(group.clone()).or_default();
+        // Each record that is read from the log has its own copy of the name; only one is kept.
+        let entry = self.groups.entry(group.clone());
+        let group = entry.key().clone();
+        let topics = entry.or_insert_with(|| {
+            self.bytes += group.as_str().len();
+            Topics::default()
+        });
         let partitions = topics.entry(topic.clone()).or_default();
         let offsets = partitions.entry(partition).or_default();
         let known = offsets.iter().position(|offset| offset.producer == producer);
         if let Some(at) = known {
             self.bytes -= offsets.remove(at).bytes();
         } else {
-            let place = (group.clone(), topic.clone(), partition);
+            let place = (group, topic.clone(), partition);
             self.open.entry(producer).or_default().push(place);
         }
         let offset = PendingOffset { producer, value: value.clone(), superseded: false };
@@ -102,6 +108,17 @@ impl PendingOffsets {
             .get(group)
             .and_then(|topics| topics.get(topic))
             .is_some_and(|partitions| partitions.contains_key(&partition))
+    }
+
+    /// The topic ids of the offsets that open transactions have of a partition.
+    pub(super) fn topic_ids(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> impl Iterator<Item = TopicId> {
+        let offsets = self.groups.get(group).and_then(|topics| topics.get(topic)?.get(&partition));
+        offsets.into_iter().flatten().map(|offset| offset.value.topic_id)
     }
 
     /// Groups with offsets in open transactions.
@@ -180,6 +197,7 @@ impl PendingOffsets {
             topics.remove(topic);
         }
         if topics.is_empty() {
+            self.bytes -= group.as_str().len();
             self.groups.remove(group);
         }
     }

@@ -18,8 +18,9 @@ use super::commit::is_longer;
 use super::producers::{self, Standing};
 use super::verifications::Admission;
 use super::waiting_commit::WaitingCommit;
+use super::{admission, deletions};
 use crate::coordinator::groups::{
-    Call, GroupErrand, GroupKind, GroupReply, GroupTurn, Groups, MarkerError,
+    Call, GroupErrand, GroupKind, GroupReply, GroupTurn, Groups, MarkerError, with_group,
 };
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
@@ -77,7 +78,9 @@ pub(in crate::coordinator) fn verified(
             Ok(()) if standing == Standing::Fenced => {
                 refuse(turn, &call, token, ResponseError::InvalidProducerEpoch);
             }
-            Ok(()) => commit(shard, turn, &call, token),
+            Ok(()) => with_group(shard, turn, &call.request.group_id, |shard, turn| {
+                commit(shard, turn, &call, token);
+            }),
             Err(error) => refuse(turn, &call, token, refusal(error, call.version)),
         }
     }
@@ -133,11 +136,18 @@ fn commit(
     call: &Call<TxnOffsetCommitRequest>,
     token: Token,
 ) {
-    if let Err(error) = check(shard, turn, call) {
+    let sizes = call.request.topics.iter().flat_map(|topic| {
+        let metadata = topic.partitions.iter().map(|at| at.committed_metadata.as_deref());
+        metadata.map(|metadata| topic.name.len() + metadata.map_or(0, str::len))
+    });
+    let allowed = check(shard, turn, call)
+        .and_then(|()| admission::check_size(turn, &call.request.group_id, sizes));
+    if let Err(error) = allowed {
         return refuse(turn, call, token, error);
     }
-    let topics = call.request.topics.iter();
-    let topics = topics.map(|topic| commit_topic(shard, turn, &call.request, topic)).collect();
+    let (group, topics) = (GroupId::new(&call.request.group_id), call.request.topics.iter());
+    let topics =
+        topics.map(|topic| commit_topic(shard, turn, &call.request, &group, topic)).collect();
     producers::watch(shard, turn);
     let response = TxnOffsetCommitResponse::default().with_topics(topics);
     turn.answer(token, GroupReply::CommitInTransaction(response));
@@ -170,10 +180,10 @@ fn commit_topic(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
+    group: &GroupId,
     asked: &TxnOffsetCommitRequestTopic,
 ) -> TxnOffsetCommitResponseTopic {
     let producer = producer_of(request);
-    let group = GroupId::new(&request.group_id);
     let topic = turn.image.topic(&asked.name);
     answer(asked, |partition| {
         // Deleted since the request came in.
@@ -190,10 +200,12 @@ fn commit_topic(
             expire_timestamp: None,
             topic_id: topic.id,
         };
+        let index = PartitionIndex::new(partition.partition_index);
+        deletions::before_commit(shard, turn, group, &topic.name, index);
         let record = GroupRecord::OffsetCommit {
             group: group.clone(),
             topic: topic.name.clone(),
-            partition: PartitionIndex::new(partition.partition_index),
+            partition: index,
             value: Some(value),
         };
         turn.write_pending(producer, record);

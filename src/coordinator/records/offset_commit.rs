@@ -6,6 +6,9 @@
 //!
 //! Written as by Kafka 4.1 and later: v1 if the offset says when it expires, else v4. Every Kafka since 3.5 reads v4 and
 //! skips a tag that it does not know (KIP-915), so that nothing is gained by the older v3.
+//!
+//! v1 has no field for the topic's id, so its 16 bytes follow the last field, where Kafka ignores
+//! them (docs/decisions/18-coordinator-state.md).
 
 use super::RecordValue;
 use crate::metadata::records::wire::{Reader, TagUse, Tags, WireError, Writer};
@@ -43,6 +46,9 @@ impl RecordValue for OffsetCommitValue {
         w.i64(self.commit_timestamp.get());
         if version == 1 {
             w.i64(self.expire_timestamp.unwrap_or(Timestamp::NONE).get());
+            if !self.topic_id.is_zero() {
+                w.uuid(self.topic_id);
+            }
         }
         if version >= 4 {
             let mut tags = Tags::default();
@@ -66,6 +72,9 @@ impl RecordValue for OffsetCommitValue {
         if version == 1 {
             let expires = Timestamp::new(r.i64()?);
             value.expire_timestamp = Some(expires).filter(|expires| *expires != Timestamp::NONE);
+            if r.rest().len() == size_of::<TopicId>() {
+                value.topic_id = r.uuid()?;
+            }
         }
         r.tags(|tag, r| match tag {
             0 => {

@@ -8,6 +8,7 @@ use super::log::{Logged, LoggedEntry, ShardLogError};
 use super::shard::{Shard, State};
 use crate::coordinator::machine::{Entry, LogProducer, Machine, Timers};
 use crate::env::spawn_blocking;
+use crate::types::Offset;
 
 impl<M: Machine> Shard<M> {
     /// Reads the log on the blocking pool; `None` if it cannot be read, which has been logged.
@@ -40,7 +41,12 @@ impl<M: Machine> Shard<M> {
             // The broker stops, and opens no more logs.
             Ok(Err(_)) if self.is_closed() => None,
             Ok(Err(ShardLogError(error))) => {
-                tracing::error!(coordinator, shard, error, "the coordinator's log cannot be read");
+                tracing::error!(
+                    coordinator,
+                    shard,
+                    error,
+                    "the coordinator's log cannot be read, so its groups or transactions are not served; loading is retried, and if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`"
+                );
                 None
             }
             Err(panic) if panic.is_panic() => std::panic::resume_unwind(panic.into_panic()),
@@ -58,8 +64,9 @@ impl<M: Machine> Shard<M> {
             timers: Timers::new(),
             waiting: HashMap::new(),
             next_token: 0,
+            image_end: Offset::ZERO,
             written: None,
-            memory: self.world.parts.memory.share(&self.state_bytes),
+            memory: self.world.parts.memory.share(self.world.parts.coordinates, &self.state_bytes),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;
 
-use crate::coordinator::machine::{KeyValue, LogProducer, Outcome};
+use crate::coordinator::machine::{DEFAULT_MESSAGE_BYTES_MAX, KeyValue, LogProducer, Outcome};
 use crate::types::{Marker, Offset, ProducerId, ProducerIdAndEpoch, Timestamp};
 
 /// A boxed future of a log.
@@ -27,6 +27,11 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
 
     /// Waits until what was written is as durable as the topic asks; `None` if it is already.
     fn durable(&self, written: Written) -> Option<LogFuture<Result<(), ShardLogError>>>;
+
+    /// `max.message.bytes` of the topic. Never blocks.
+    fn message_bytes_max(&self) -> usize {
+        DEFAULT_MESSAGE_BYTES_MAX
+    }
 }
 
 /// What is appended as one batch.

@@ -1,19 +1,29 @@
-//! What the state of coordinators takes of the byte budget.
+//! What the state of coordinators takes of the `coordinators` pool of the byte budget.
 //!
-//! The state of a shard is what its log holds, so it is in memory whatever the budget says; what can be refused is to let it
-//! grow. Coordinators may have [`BUDGET_SHARE`] of the budget. Beyond that, or while the budget has nothing left, commands
-//! that would make a state larger are refused with an error that clients retry; members, groups and offsets that are known
-//! go on.
+//! The state of a shard is what its log holds, so it is in memory whatever the budget says; only
+//! growth can be refused. When the pool is nearly full, idle transactional ids are expired early.
+//! When it is full, commands that would make a state larger are refused with an error that clients
+//! retry; known members, groups and offsets go on.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, Pool};
+use crate::observe::{CoordinatorOf, Counter};
 
-/// The part of the budget that coordinators may have, one byte in so many: requests must be possible beside them.
-const BUDGET_SHARE: usize = 2;
+/// Each coordinator may grow to the pool's limit divided by this, even if the other has filled the
+/// pool. Eviction starts when less than the same amount is free.
+const RESERVE_DIVISOR: usize = 16;
+
+/// One record may take the pool's limit divided by this: it is copied twice on its way to the log.
+const RECORD_DIVISOR: usize = 4;
+
+/// The shortest time between two warnings of one kind.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Memory of all coordinators of a broker.
 #[derive(Debug)]
@@ -22,20 +32,30 @@ pub struct StateMemory {
     limit_bytes: usize,
     /// By all shards. Changes with the permit.
     bytes: AtomicUsize,
+    /// The part of `bytes` that shards of transactions take.
+    transaction_bytes: AtomicUsize,
     /// Covers them up to the limit: what was loaded beyond it must not keep requests out, those that delete groups included.
     permit: Mutex<BytePermit>,
+    pressure: Notify,
+    evictions: Counter,
+    eviction_warning: WarningLimit,
+    refusal_warning: WarningLimit,
 }
 
 impl StateMemory {
     /// Nothing yet.
     pub fn new(budget: Arc<ByteBudget>) -> Arc<Self> {
-        let permit = budget.try_take(0).expect("nothing always fits");
-        let limit_bytes = budget.limit_bytes() / BUDGET_SHARE;
+        let pool = budget.pool(Pool::Coordinators);
         Arc::new(Self {
             budget,
-            limit_bytes,
+            limit_bytes: pool.limit_bytes(),
             bytes: AtomicUsize::new(0),
-            permit: Mutex::new(permit),
+            transaction_bytes: AtomicUsize::new(0),
+            permit: Mutex::new(pool.try_take(0).expect("nothing always fits")),
+            pressure: Notify::new(),
+            evictions: Counter::default(),
+            eviction_warning: WarningLimit::default(),
+            refusal_warning: WarningLimit::default(),
         })
     }
 
@@ -49,30 +69,108 @@ impl StateMemory {
         self.permit.lock().bytes()
     }
 
-    /// False while no state may grow.
-    pub(super) fn has_room(&self) -> bool {
-        self.budget.used_bytes() < self.budget.limit_bytes() && self.bytes() < self.limit_bytes
+    /// Transactional ids that were expired early because memory was nearly exhausted.
+    pub(crate) fn evictions(&self) -> u64 {
+        self.evictions.get()
+    }
+
+    /// False while the state of this coordinator may not grow.
+    pub(super) fn has_room(&self, coordinator: CoordinatorOf) -> bool {
+        let (all, transactions) = (self.bytes(), self.transaction_bytes.load(Ordering::Relaxed));
+        let own = match coordinator {
+            CoordinatorOf::Transactions => transactions,
+            CoordinatorOf::Groups => all.saturating_sub(transactions),
+        };
+        self.budget.used_bytes() < self.budget.limit_bytes()
+            && (all < self.limit_bytes || own < self.reserve_bytes())
+    }
+
+    /// True if the pool is nearly full and transactional ids take enough of it to be worth evicting.
+    pub(super) fn needs_eviction(&self) -> bool {
+        self.bytes() > self.limit_bytes - self.reserve_bytes()
+            && self.transaction_bytes.load(Ordering::Relaxed) > self.reserve_bytes() / 2
+    }
+
+    /// Completes when [`Self::needs_eviction`] holds. For a single waiter.
+    pub(super) async fn eviction_needed(&self) {
+        while !self.needs_eviction() {
+            self.pressure.notified().await;
+        }
+    }
+
+    /// The largest record that the budget can afford to encode.
+    pub(super) fn record_bytes_max(&self) -> usize {
+        self.limit_bytes / RECORD_DIVISOR
+    }
+
+    /// The most memory that the reply about one group may take.
+    pub(super) fn reply_bytes_max(&self) -> usize {
+        self.budget.limit_bytes() / 2
+    }
+
+    pub(super) fn report_evictions(&self, count: usize, now: Duration) {
+        self.evictions.add(count as u64);
+        if count > 0 && self.eviction_warning.is_due(now) {
+            tracing::warn!(
+                total = self.evictions.get(),
+                limit_bytes = self.limit_bytes,
+                "coordinator memory is nearly full: expiring the longest-idle transactional ids before transactional.id.expiration.ms; raise highwater.memory.bytes to keep them"
+            );
+        }
+    }
+
+    pub(super) fn report_refusal(&self, coordinator: &str, now: Duration) {
+        if self.refusal_warning.is_due(now) {
+            tracing::warn!(
+                coordinator,
+                bytes = self.bytes(),
+                limit_bytes = self.limit_bytes,
+                "coordinator memory is full: new groups, members, offsets or transactional ids are refused with COORDINATOR_NOT_AVAILABLE; raise highwater.memory.bytes, delete unused groups or lower offsets.retention.minutes"
+            );
+        }
     }
 
     /// One shard's part, which is nothing yet; what it is is shown in `shown`.
-    pub(super) fn share(self: &Arc<Self>, shown: &Arc<AtomicUsize>) -> StateShare {
-        StateShare { memory: Arc::clone(self), bytes: 0, shown: Arc::clone(shown) }
+    pub(super) fn share(
+        self: &Arc<Self>,
+        coordinator: CoordinatorOf,
+        shown: &Arc<AtomicUsize>,
+    ) -> StateShare {
+        StateShare { memory: Arc::clone(self), coordinator, bytes: 0, shown: Arc::clone(shown) }
     }
 
-    fn change(&self, from: usize, to: usize) {
+    fn reserve_bytes(&self) -> usize {
+        self.limit_bytes / RESERVE_DIVISOR
+    }
+
+    fn change(&self, coordinator: CoordinatorOf, from: usize, to: usize) {
+        // The lock also orders the changes of the counters.
         let mut permit = self.permit.lock();
-        let before = self.bytes();
-        let now = before - from + to;
-        self.bytes.store(now, Ordering::Relaxed);
-        permit.resize(now.min(self.limit_bytes));
-        drop(permit);
-        if before < self.limit_bytes && now >= self.limit_bytes {
-            tracing::warn!(
-                bytes = now,
-                limit = self.limit_bytes,
-                "the state of coordinators has reached its part of highwater.memory.bytes, nothing new is admitted"
-            );
+        let update = |counter: &AtomicUsize| {
+            counter.store(counter.load(Ordering::Relaxed) - from + to, Ordering::Relaxed);
+        };
+        update(&self.bytes);
+        if coordinator == CoordinatorOf::Transactions {
+            update(&self.transaction_bytes);
         }
+        permit.resize(self.bytes().min(self.limit_bytes));
+        drop(permit);
+        if self.needs_eviction() {
+            self.pressure.notify_one();
+        }
+    }
+}
+
+/// Allows one warning in each [`WARNING_INTERVAL`].
+#[derive(Debug, Default)]
+struct WarningLimit {
+    next_seconds: AtomicU64,
+}
+
+impl WarningLimit {
+    fn is_due(&self, now: Duration) -> bool {
+        let postpone = |next| (now.as_secs() >= next).then(|| (now + WARNING_INTERVAL).as_secs());
+        self.next_seconds.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok()
     }
 }
 
@@ -80,6 +178,7 @@ impl StateMemory {
 #[derive(Debug)]
 pub(super) struct StateShare {
     memory: Arc<StateMemory>,
+    coordinator: CoordinatorOf,
     bytes: usize,
     shown: Arc<AtomicUsize>,
 }
@@ -89,7 +188,7 @@ impl StateShare {
     pub(super) fn set(&mut self, bytes: usize) {
         // Most turns change nothing, and take no lock.
         if bytes != self.bytes {
-            self.memory.change(self.bytes, bytes);
+            self.memory.change(self.coordinator, self.bytes, bytes);
             self.bytes = bytes;
             self.shown.store(bytes, Ordering::Relaxed);
         }
@@ -104,25 +203,45 @@ impl Drop for StateShare {
 
 #[cfg(test)]
 mod tests {
+    use CoordinatorOf::{Groups, Transactions};
+
     use super::*;
+
+    #[test]
+    fn a_coordinator_that_fills_the_pool_does_not_lock_the_other_out() {
+        let memory = StateMemory::new(ByteBudget::new(3_200));
+        let mut groups = memory.share(Groups, &Arc::default());
+        let mut transactions = memory.share(Transactions, &Arc::default());
+        groups.set(1_600);
+        transactions.set(50);
+        assert!(!memory.has_room(Groups) && memory.has_room(Transactions));
+        assert!(!memory.needs_eviction(), "a few ids are not evicted for a flood of groups");
+        transactions.set(100);
+        assert!(memory.needs_eviction() && !memory.has_room(Transactions));
+        groups.set(0);
+        assert!(!memory.needs_eviction());
+        transactions.set(1_600);
+        assert!(memory.has_room(Groups) && memory.needs_eviction());
+    }
 
     #[test]
     fn states_take_from_the_budget_up_to_their_part_and_give_it_back() {
         let budget = ByteBudget::new(100);
         let memory = StateMemory::new(Arc::clone(&budget));
         let shown = [Arc::default(), Arc::default()];
-        let (mut one, mut other) = (memory.share(&shown[0]), memory.share(&shown[1]));
+        let (mut one, mut other) =
+            (memory.share(Groups, &shown[0]), memory.share(Groups, &shown[1]));
         one.set(30);
         other.set(10);
         assert_eq!((memory.bytes(), budget.used_bytes()), (40, 40));
-        assert!(memory.has_room());
+        assert!(memory.has_room(Groups));
         other.set(70);
         assert_eq!((memory.bytes(), budget.used_bytes()), (100, 50), "half is for requests");
-        assert!(!memory.has_room());
+        assert!(!memory.has_room(Groups));
         assert_eq!(shown[1].load(Ordering::Relaxed), 70);
         drop(other);
         assert_eq!(shown[1].load(Ordering::Relaxed), 0);
-        assert!(memory.has_room());
+        assert!(memory.has_room(Groups));
         one.set(5);
         assert_eq!((memory.bytes(), budget.used_bytes()), (5, 5));
     }
@@ -132,8 +251,8 @@ mod tests {
         let budget = ByteBudget::new(100);
         let memory = StateMemory::new(Arc::clone(&budget));
         let all = budget.try_take(100);
-        assert!(!memory.has_room());
+        assert!(!memory.has_room(Groups));
         drop(all);
-        assert!(memory.has_room());
+        assert!(memory.has_room(Groups));
     }
 }

@@ -11,13 +11,17 @@
 //! appended; the caller's future waits until that is durable. The runner goes on meanwhile. Errands leave in the same way.
 //!
 //! After each turn the shard publishes what its state takes (`memory`). While the byte budget has no room for more, commands
-//! that would make the state larger are refused.
+//! that would make the state larger are refused. Before that, idle transactional ids are expired early.
+//!
+//! Turns that may compute for long, and inspections (`inspect`), take the state to the blocking pool.
 //!
 //! A shard is read from its log when its first command comes, on the blocking pool. If an append fails, state and log
 //! disagree: the state is thrown away, everyone who waits is sent away, and the next command has the log read again, or an alarm
 //! if none comes: what is under way must go on.
 
 mod alarms;
+mod append;
+mod inspect;
 mod load;
 mod log;
 mod memory;
@@ -25,14 +29,16 @@ mod runner;
 mod shard;
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use self::alarms::Alarms;
+pub(crate) use self::inspect::{Inspected, ShardView};
 pub use self::log::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
 };
@@ -46,6 +52,9 @@ use crate::types::PartitionIndex;
 
 #[cfg(test)]
 mod tests;
+
+/// The pause between two rounds of eviction while memory stays nearly exhausted.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The shards of one internal topic.
 pub struct Coordinator<M: Machine> {
@@ -105,17 +114,45 @@ impl<M: Machine> Coordinator<M> {
     pub fn new(parts: NewCoordinator<M>) -> Arc<Self> {
         let alarms = Arc::new(Alarms::new(Arc::clone(&parts.env.clock)));
         let world = Arc::new(World { parts, alarms: Arc::clone(&alarms) });
-        Arc::new_cyclic(|this: &std::sync::Weak<Self>| {
-            let this = this.clone();
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            let memory = Arc::clone(&world.parts.memory);
+            let evicts = world.parts.coordinates == CoordinatorOf::Transactions;
+            let (ringing, evicting) = (this.clone(), this.clone());
             let ring = async move {
-                loop {
-                    let due = alarms.next().await;
-                    let Some(coordinator) = this.upgrade() else { return };
-                    due.into_iter().for_each(|number| coordinator.shard(number).ring());
+                tokio::select! {
+                    () = Self::ring_alarms(ringing, alarms) => {}
+                    () = Self::evict_under_pressure(evicting, memory), if evicts => {}
                 }
             };
             Self { world, shards: RwLock::default(), alarm_task: env::spawn(ring) }
         })
+    }
+
+    async fn ring_alarms(this: Weak<Self>, alarms: Arc<Alarms>) {
+        loop {
+            let due = alarms.next().await;
+            let Some(coordinator) = this.upgrade() else { return };
+            due.into_iter().for_each(|number| coordinator.shard(number).ring());
+        }
+    }
+
+    async fn evict_under_pressure(this: Weak<Self>, memory: Arc<StateMemory>) {
+        loop {
+            memory.eviction_needed().await;
+            match this.upgrade() {
+                Some(coordinator) => coordinator.evict_from_large_shards(),
+                None => return,
+            }
+            tokio::time::sleep(EVICTION_INTERVAL).await;
+        }
+    }
+
+    /// Shards below the average size are spared: their oldest entries are not the cause.
+    fn evict_from_large_shards(&self) {
+        let shards = self.shards.read().clone();
+        let bytes = |shard: &Arc<Shard<M>>| shard.state_bytes.load(Ordering::Relaxed);
+        let average = shards.iter().map(bytes).sum::<usize>() / shards.len().max(1);
+        shards.iter().filter(|shard| bytes(shard) >= average.max(1)).for_each(Shard::evict_idle);
     }
 
     /// Sends a command to a shard. It is queued before this returns, behind those that came earlier; the future may be

@@ -5,16 +5,20 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::log::{Append, LogBatch, ShardLogError};
+use super::append::Decided;
+use super::inspect::{Inspection, ShardView};
 use super::shard::{Burst, Nudges, Queued, Rest, Shard, State};
 use super::{Answer, CallError, NewCoordinator, Written};
-use crate::coordinator::machine::{Effects, Machine, Now, Token, Turn, TurnParts, Write};
+use crate::coordinator::machine::{Machine, Now, SizeLimits, Token, Turn, TurnParts};
 use crate::env;
 use crate::metadata::Image;
 use crate::types::Uuid;
 
 /// Commands that go into one batch: enough to share its cost, few enough for other tasks to have their turn.
 const BURST_MAX: usize = 512;
+
+/// A burst appends what it has decided once that many records wait in memory.
+const PENDING_WRITES_MAX: usize = 16_384;
 
 /// Time after a failure for which commands are refused without another try: a broken disk is not asked for each of them.
 const REST_AFTER_FAILURE: Duration = Duration::from_secs(1);
@@ -36,13 +40,14 @@ impl<M: Machine> Shard<M> {
         while let Some(burst) = self.next_burst(BURST_MAX, &mut work) {
             // Changed metadata are no reason to read a log. An alarm is one: the shard had timers before it was thrown away.
             let Nudges { load, timers, .. } = burst.nudges;
-            let needed = load || timers || !burst.commands.is_empty();
+            let is_asked = !burst.commands.is_empty() || !burst.inspections.is_empty();
+            let needed = load || timers || is_asked;
             if work.state.is_none() && needed {
                 work = self.fetch_state(work.failed_at).await;
             }
             match work.state.take() {
                 Some(state) => work.state = self.work(state, burst).await,
-                None => refuse(burst.commands),
+                None => refuse(burst),
             }
             if work.state.is_none() && needed {
                 self.read_again_later(&work);
@@ -72,21 +77,39 @@ impl<M: Machine> Shard<M> {
         let Some(mut state) = self.read().await else {
             return Rest { state: None, failed_at: Some(now) };
         };
-        let mut effects = Effects::default();
-        let image = (self.world.parts.image)();
-        self.turn(&mut state, &image, &mut effects, |machine, turn| machine.loaded(turn));
-        Rest { state: self.finish(state, effects).await, failed_at: None }
+        let pinned = self.image_before_load.lock().take();
+        let image = pinned.unwrap_or_else(|| (self.world.parts.image)());
+        state.image_end = image.end_offset;
+        let mut decided = Decided::default();
+        self.turn(&mut state, (&image, self.now()), &mut decided, M::loaded);
+        Rest { state: self.finish(state, decided).await, failed_at: None }
     }
 
-    /// Decides everything in the burst, appends, answers. `None` if the append failed.
-    async fn work(self: &Arc<Self>, mut state: State<M>, burst: Burst<M>) -> Option<State<M>> {
-        let mut effects = Effects::default();
+    /// Decides everything in the burst, appends, answers. `None` if an append failed.
+    async fn work(self: &Arc<Self>, state: State<M>, mut burst: Burst<M>) -> Option<State<M>> {
+        let Some(state) = self.decide_all(state, &mut burst).await else {
+            refuse(burst);
+            return None;
+        };
+        if burst.inspections.is_empty() {
+            return Some(state);
+        }
+        let now = self.now();
+        on_blocking_pool(move || inspect(state, burst.inspections, now)).await
+    }
+
+    async fn decide_all(
+        self: &Arc<Self>,
+        mut state: State<M>,
+        burst: &mut Burst<M>,
+    ) -> Option<State<M>> {
+        let mut decided = Decided::default();
         let image = (self.world.parts.image)();
         let NewCoordinator { metrics, coordinates, .. } = &self.world.parts;
         metrics.coordinator_bursts.of(*coordinates).increment();
         metrics.coordinator_commands.of(*coordinates).add(burst.commands.len() as u64);
-        self.heed(&mut state, &image, burst.nudges, &mut effects);
-        for Queued { command, sender } in burst.commands {
+        self.heed(&mut state, &image, burst.nudges, &mut decided);
+        while let Some(Queued { command, sender }) = burst.commands.pop_front() {
             if !self.may_carry_out(&state, &command) {
                 answer(sender, Err(CallError::NoMemory));
                 continue;
@@ -94,32 +117,56 @@ impl<M: Machine> Shard<M> {
             let token = Token(state.next_token);
             state.next_token += 1;
             state.waiting.insert(token, sender);
-            self.turn(&mut state, &image, &mut effects, |machine, turn| {
-                machine.decide(turn, command, token);
-            });
+            let now = self.now();
+            let is_slow = state.machine.is_slow(&state.hard, &command, now);
+            let decide =
+                move |machine: &mut M, turn: &mut Turn<'_, M>| machine.decide(turn, command, token);
+            if is_slow {
+                let (shard, image) = (Arc::clone(self), Arc::clone(&image));
+                (state, decided) = on_blocking_pool(move || {
+                    shard.turn(&mut state, (&image, now), &mut decided, decide);
+                    (state, decided)
+                })
+                .await?;
+            } else {
+                self.turn(&mut state, (&image, now), &mut decided, decide);
+            }
+            if decided.effects.writes.len() >= PENDING_WRITES_MAX {
+                state = self.finish(state, std::mem::take(&mut decided)).await?;
+            }
         }
-        self.finish(state, effects).await
+        self.finish(state, decided).await
     }
 
     /// False for a command that would make the state larger while there is no memory for that.
     fn may_carry_out(&self, state: &State<M>, command: &M::Command) -> bool {
         let NewCoordinator { memory, metrics, coordinates, .. } = &self.world.parts;
-        if memory.has_room() || !state.machine.grows(&state.hard, command) {
+        if memory.has_room(*coordinates) || !state.machine.grows(&state.hard, command) {
             return true;
         }
         metrics.coordinator_refusals.of(*coordinates).increment();
+        memory.report_refusal(self.coordinates(), self.now().monotonic);
         false
     }
 
-    /// Timers and changes of metadata.
-    fn heed(&self, state: &mut State<M>, image: &Image, nudges: Nudges, effects: &mut Effects<M>) {
-        if nudges.image {
-            self.turn(state, image, effects, |machine, turn| machine.image_changed(turn));
+    /// Changes of metadata, timers and memory pressure.
+    fn heed(&self, state: &mut State<M>, image: &Image, nudges: Nudges, decided: &mut Decided<M>) {
+        let now = self.now();
+        // New metadata is published before its nudge arrives; no command may see it earlier than this.
+        if nudges.image || state.image_end != image.end_offset {
+            state.image_end = image.end_offset;
+            self.turn(state, (image, now), decided, M::image_changed);
         }
         // Whatever woke the shard: a timer that has run out comes before commands that arrived after its time.
-        let now = self.now().monotonic;
-        while let Some(timer) = state.timers.take_due(now) {
-            self.turn(state, image, effects, |machine, turn| machine.expired(turn, timer));
+        while let Some(timer) = state.timers.take_due(now.monotonic) {
+            self.turn(state, (image, self.now()), decided, |machine, turn| {
+                machine.expired(turn, timer);
+            });
+        }
+        let memory = &self.world.parts.memory;
+        if nudges.evict && memory.needs_eviction() {
+            let evicted = self.turn(state, (image, now), decided, M::evict_idle);
+            memory.report_evictions(evicted, now.monotonic);
         }
     }
 
@@ -127,12 +174,13 @@ impl<M: Machine> Shard<M> {
     async fn finish(
         self: &Arc<Self>,
         mut state: State<M>,
-        effects: Effects<M>,
+        decided: Decided<M>,
     ) -> Option<State<M>> {
+        let Decided { effects, turn_ends } = decided;
         let address = |(token, reply)| Some((state.waiting.remove(&token)?, reply));
         let answers: Vec<Addressed<M>> = effects.replies.into_iter().filter_map(address).collect();
         if !effects.writes.is_empty() {
-            match self.append(effects.writes).await {
+            match self.append(effects.writes, &turn_ends).await {
                 Ok(written) => state.written = Some(written),
                 Err(error) => {
                     let (coordinator, shard) = (self.coordinates(), self.number.get());
@@ -172,70 +220,68 @@ impl<M: Machine> Shard<M> {
         }));
     }
 
-    async fn append(&self, writes: Vec<Write<M::Record>>) -> Result<Written, ShardLogError> {
-        let NewCoordinator { metrics, coordinates, .. } = &self.world.parts;
-        let count = writes.len() as u64;
-        let appended = match self.log().append(into_batches::<M>(writes), self.now().wall) {
-            Append::Done(result) => result,
-            Append::Blocking(append) => append.await,
-        };
-        if appended.is_ok() {
-            metrics.coordinator_batches.of(*coordinates).increment();
-            metrics.coordinator_records.of(*coordinates).add(count);
-        } else {
-            metrics.coordinator_append_failures.of(*coordinates).increment();
-        }
-        appended
-    }
-
-    fn turn(
+    fn turn<T>(
         &self,
         state: &mut State<M>,
-        image: &Image,
-        effects: &mut Effects<M>,
-        step: impl FnOnce(&mut M, &mut Turn<'_, M>),
-    ) {
+        (image, now): (&Image, Now),
+        decided: &mut Decided<M>,
+        step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T,
+    ) -> T {
         let ids = || -> Uuid { self.world.parts.env.random.uuid() };
-        let mut turn = Turn::new(TurnParts {
-            now: self.now(),
+        let limits = || self.size_limits();
+        let turn = Turn::new(TurnParts {
+            now,
             image,
             ids: &ids,
             hard: &mut state.hard,
-            effects,
+            effects: &mut decided.effects,
             timers: &mut state.timers,
         });
-        step(&mut state.machine, &mut turn);
+        let result = step(&mut state.machine, &mut turn.with_limits(&limits));
         state.memory.set(state.machine.state_bytes(&state.hard));
+        decided.turn_ends.push(decided.effects.writes.len());
+        result
     }
 
-    fn now(&self) -> Now {
+    fn size_limits(&self) -> SizeLimits {
+        let message_bytes_max = self.log().message_bytes_max();
+        let memory = &self.world.parts.memory;
+        SizeLimits {
+            message_bytes_max,
+            record_bytes_max: message_bytes_max.max(memory.record_bytes_max()),
+            reply_bytes_max: memory.reply_bytes_max(),
+        }
+    }
+
+    pub(super) fn now(&self) -> Now {
         let clock = &self.world.parts.env.clock;
         Now { wall: clock.wall(), monotonic: clock.monotonic() }
     }
 }
 
-/// Neighbours of one kind share a batch.
-fn into_batches<M: Machine>(writes: Vec<Write<M::Record>>) -> Vec<LogBatch> {
-    let mut batches = Vec::new();
-    for write in writes {
-        let (producer, record) = match write {
-            Write::Marker(marker) => {
-                batches.push(LogBatch::Marker(marker));
-                continue;
-            }
-            Write::Record(record) => (None, M::encode(&record)),
-            Write::Pending(producer, record) => (Some(producer), M::encode(&record)),
-        };
-        match batches.last_mut() {
-            Some(LogBatch::Records(of, records)) if *of == producer => records.push(record),
-            _ => batches.push(LogBatch::Records(producer, vec![record])),
-        }
+/// Runs `work` off the async threads. `None` if the runtime is shutting down.
+async fn on_blocking_pool<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    match env::spawn_blocking(work).await {
+        Ok(result) => Some(result),
+        Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
+        Err(_) => None,
     }
-    batches
 }
 
-fn refuse<M: Machine>(commands: impl IntoIterator<Item = Queued<M>>) {
-    commands.into_iter().for_each(|queued| answer(queued.sender, Err(CallError::NotAvailable)));
+fn inspect<M: Machine>(state: State<M>, inspections: Vec<Inspection<M>>, now: Now) -> State<M> {
+    for inspection in inspections {
+        let State { machine, hard, written, .. } = &state;
+        inspection(Ok(ShardView { machine, hard, now, written: *written }));
+    }
+    state
+}
+
+fn refuse<M: Machine>(burst: Burst<M>) {
+    let error = CallError::NotAvailable;
+    burst.commands.into_iter().for_each(|queued| answer(queued.sender, Err(error)));
+    burst.inspections.into_iter().for_each(|inspection| inspection(Err(error)));
 }
 
 /// Who no longer listens has nothing to be told.

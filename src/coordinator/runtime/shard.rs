@@ -8,13 +8,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::inspect::Inspection;
 use super::log::ShardLog;
 use super::memory::StateShare;
 use super::{Answer, CallError, World, Written};
 use crate::coordinator::machine::{Machine, Timers, Token};
 use crate::env;
+use crate::metadata::Image;
 use crate::observe::Label as _;
-use crate::types::PartitionIndex;
+use crate::types::{Offset, PartitionIndex};
 
 /// Commands that may wait for one shard; a further one is refused with an error that clients retry.
 const MAILBOX_MAX: usize = 16_384;
@@ -27,6 +29,9 @@ pub(super) struct Shard<M: Machine> {
     mailbox: Mutex<Mailbox<M>>,
     /// About what its state takes of memory, for whoever is about to ask it for much of that.
     pub(super) state_bytes: Arc<AtomicUsize>,
+    /// The metadata from before the first load, until that load. A topic that is created while the
+    /// log is read must not be taken for a deleted one of the same name.
+    pub(super) image_before_load: Mutex<Option<Arc<Image>>>,
     /// Here while no runner has it.
     resting: Mutex<Rest<M>>,
 }
@@ -42,6 +47,7 @@ pub(super) struct Rest<M: Machine> {
 /// What waits for the runner.
 pub(super) struct Mailbox<M: Machine> {
     commands: VecDeque<Queued<M>>,
+    inspections: Vec<Inspection<M>>,
     nudges: Nudges,
     running: bool,
     closed: bool,
@@ -58,6 +64,8 @@ pub(super) struct Nudges {
     pub(super) image: bool,
     /// The log shall be read.
     pub(super) load: bool,
+    /// Memory is nearly exhausted.
+    pub(super) evict: bool,
 }
 
 /// A command and who asked.
@@ -69,6 +77,7 @@ pub(super) struct Queued<M: Machine> {
 /// What a runner takes at a time.
 pub(super) struct Burst<M: Machine> {
     pub(super) commands: VecDeque<Queued<M>>,
+    pub(super) inspections: Vec<Inspection<M>>,
     pub(super) nudges: Nudges,
 }
 
@@ -79,10 +88,27 @@ pub(super) struct State<M: Machine> {
     pub(super) timers: Timers<M::Timer>,
     pub(super) waiting: HashMap<Token, oneshot::Sender<Answer<M>>>,
     pub(super) next_token: u64,
+    /// The end offset of the metadata that the state machine was last told of.
+    pub(super) image_end: Offset,
     /// What answers depend on: everything appended so far.
     pub(super) written: Option<Written>,
     /// What it takes of the byte budget.
     pub(super) memory: StateShare,
+}
+
+impl<M: Machine> Mailbox<M> {
+    fn len(&self) -> usize {
+        self.commands.len() + self.inspections.len()
+    }
+
+    /// Why nothing more can be queued, if that is so.
+    fn refusal(&self) -> Option<CallError> {
+        if self.closed {
+            Some(CallError::GivenUp)
+        } else {
+            (self.len() >= MAILBOX_MAX).then_some(CallError::Overloaded)
+        }
+    }
 }
 
 impl<M: Machine> Shard<M> {
@@ -90,13 +116,16 @@ impl<M: Machine> Shard<M> {
         let log = (world.parts.log)(number);
         let mailbox = Mutex::new(Mailbox {
             commands: VecDeque::new(),
+            inspections: Vec::new(),
             nudges: Nudges::default(),
             running: false,
             closed: false,
             alarm: None,
         });
+        let image_before_load = Mutex::new(log.exists().then(|| (world.parts.image)()));
         Arc::new(Self {
             number,
+            image_before_load,
             world,
             log,
             mailbox,
@@ -117,20 +146,28 @@ impl<M: Machine> Shard<M> {
     /// Queues a command; one that cannot be queued is answered at once.
     pub(super) fn queue(self: &Arc<Self>, command: M::Command, sender: oneshot::Sender<Answer<M>>) {
         let mut mailbox = self.mailbox.lock();
-        let refusal = if mailbox.closed {
-            Some(CallError::GivenUp)
-        } else if mailbox.commands.len() >= MAILBOX_MAX {
-            Some(CallError::Overloaded)
-        } else {
-            None
-        };
-        if let Some(refusal) = refusal {
+        if let Some(refusal) = mailbox.refusal() {
             // Who no longer listens has nothing to be told.
             let _ = sender.send(Err(refusal));
             return;
         }
         mailbox.commands.push_back(Queued { command, sender });
         self.start(&mut mailbox);
+    }
+
+    /// Queues an inspection; one that cannot be queued gets its error at once.
+    pub(super) fn queue_inspection(self: &Arc<Self>, inspection: Inspection<M>) {
+        let mut mailbox = self.mailbox.lock();
+        if let Some(refusal) = mailbox.refusal() {
+            return inspection(Err(refusal));
+        }
+        mailbox.inspections.push(inspection);
+        self.start(&mut mailbox);
+    }
+
+    /// Has the state machine expire some idle state early.
+    pub(super) fn evict_idle(self: &Arc<Self>) {
+        self.nudge(|mailbox| mailbox.nudges.evict = true);
     }
 
     /// Has the log read.
@@ -156,6 +193,7 @@ impl<M: Machine> Shard<M> {
         let mut mailbox = self.mailbox.lock();
         mailbox.closed = true;
         mailbox.commands.clear();
+        mailbox.inspections.clear();
         if !mailbox.running {
             self.resting.lock().state = None;
         }
@@ -179,7 +217,7 @@ impl<M: Machine> Shard<M> {
     /// ends. A closed shard has no state to rest.
     pub(super) fn next_burst(&self, commands_max: usize, rest: &mut Rest<M>) -> Option<Burst<M>> {
         let mut mailbox = self.mailbox.lock();
-        if mailbox.commands.is_empty() && mailbox.nudges == Nudges::default() || mailbox.closed {
+        if mailbox.len() == 0 && mailbox.nudges == Nudges::default() || mailbox.closed {
             mailbox.running = false;
             let state = rest.state.take().filter(|_| !mailbox.closed);
             *self.resting.lock() = Rest { state, failed_at: rest.failed_at };
@@ -191,7 +229,7 @@ impl<M: Machine> Shard<M> {
         } else {
             mailbox.commands.drain(..commands_max).collect()
         };
-        Some(Burst { commands, nudges })
+        Some(Burst { commands, inspections: std::mem::take(&mut mailbox.inspections), nudges })
     }
 
     /// A runner begins: the state is its own until it ends.
@@ -205,6 +243,7 @@ impl<M: Machine> Shard<M> {
         let mut mailbox = self.mailbox.lock();
         mailbox.running = false;
         mailbox.commands.clear();
+        mailbox.inspections.clear();
     }
 
     fn nudge(self: &Arc<Self>, set: impl FnOnce(&mut Mailbox<M>)) {

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use super::*;
-use crate::coordinator::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Token, Turn};
+use crate::coordinator::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Now, Token, Turn};
 use crate::env::ByteBudget;
 use crate::types::{Offset, Timestamp};
 
@@ -30,6 +30,8 @@ enum Command {
     After(i64),
     /// Writes a word and has others told of it; answered with how many there are.
     Tell(String),
+    /// Slow; answered with the id of the thread that decides it.
+    Thread,
     Panic,
 }
 
@@ -51,6 +53,7 @@ impl Machine for Words {
                 turn.answer(token, turn.hard().clone());
             }
             Command::All => turn.answer(token, turn.hard().clone()),
+            Command::Thread => turn.answer(token, vec![thread_id()]),
             Command::Wait => self.waiting.push(token),
             Command::After(delay_ms) => turn.set_timer(token, delay_ms),
             Command::Tell(word) => {
@@ -80,6 +83,10 @@ impl Machine for Words {
 
     fn state_bytes(&self, hard: &Vec<String>) -> usize {
         hard.iter().map(String::len).sum()
+    }
+
+    fn is_slow(&self, _hard: &Vec<String>, command: &Command, _now: Now) -> bool {
+        matches!(command, Command::Thread)
     }
 
     fn grows(&self, _hard: &Vec<String>, command: &Command) -> bool {
@@ -450,4 +457,33 @@ async fn errands_of_what_could_not_be_written_are_not_run() {
     coordinator.call(SHARD, Command::Tell("lost".to_owned())).await.unwrap_err();
     log.full.store(false, Ordering::SeqCst);
     assert!(told.try_recv().is_err());
+}
+
+fn thread_id() -> String {
+    format!("{:?}", std::thread::current().id())
+}
+
+#[tokio::test]
+async fn slow_turns_and_inspections_run_in_order_but_not_on_the_async_thread() {
+    let coordinator = coordinator(&MemoryLog::new(false));
+    let first = coordinator.call(SHARD, say("a"));
+    let slow = coordinator.call(SHARD, Command::Thread);
+    let last = coordinator.call(SHARD, say("b"));
+    let inspected = coordinator.inspect(SHARD, |shard| (shard.hard.len(), thread_id()));
+    assert_eq!((first.await.unwrap().len(), last.await.unwrap().len()), (1, 2));
+    assert_ne!(slow.await.unwrap(), [thread_id()]);
+    let (words, thread) = inspected.await.unwrap().durable().await.unwrap();
+    assert!(words == 2 && thread != thread_id());
+}
+
+#[tokio::test]
+async fn a_burst_is_appended_in_batches_within_the_default_message_size() {
+    let log = MemoryLog::new(false);
+    let coordinator = coordinator(&log);
+    let calls = [300_000, 300_000, 400_000, 900_000, 2_000_000, 1]
+        .map(|bytes| coordinator.call(SHARD, say(&"w".repeat(bytes))));
+    for call in calls {
+        call.await.unwrap();
+    }
+    assert_eq!(log.batches(), [2, 1, 1, 1, 1]);
 }

@@ -1,10 +1,14 @@
 //! What is going on (DescribeTransactions, ListTransactions, metrics).
 
+use std::collections::HashSet;
+use std::time::Duration;
+
 use super::{
     ListFilter, Transaction, TransactionDescription, TransactionError, TransactionListing,
     TransactionOverview, TransactionState, TransactionTurn, Transactions, TransactionsHard,
 };
 use crate::coordinator::TransactionalId;
+use crate::coordinator::pattern::{Pattern, TooCostly};
 use crate::types::Timestamp;
 
 /// One transactional id. Of a transaction that is being ended those partitions are shown that lack their marker.
@@ -16,7 +20,7 @@ pub(super) fn describe(
     if id.as_str().is_empty() {
         return Err(TransactionError::InvalidRequest);
     }
-    let known = hard.get(id.as_str()).ok_or(TransactionError::NotFound)?;
+    let known = hard.lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
     let missing = shard.endings.missing(id.as_str());
     Ok(TransactionDescription {
         state: known.state,
@@ -27,40 +31,55 @@ pub(super) fn describe(
     })
 }
 
-/// Those that the filter wants, in no order.
+/// Those that the filter wants, in no order. If its pattern is too costly, the list ends early.
 pub(super) fn list(turn: &TransactionTurn<'_>, filter: &ListFilter) -> Vec<TransactionListing> {
-    let wanted =
-        turn.hard().iter().filter(|(id, known)| is_wanted(filter, id, known, turn.now.wall));
-    wanted
-        .map(|(id, known)| TransactionListing {
-            id: id.clone(),
-            producer: known.producer.id,
-            state: known.state,
-        })
-        .collect()
+    let mut listed = Vec::new();
+    let push = |id: &str, known: &Transaction| listed.push(TransactionListing::of(id, known));
+    if let Err(error) = for_each_listed(turn.hard(), filter, turn.now.wall, push) {
+        tracing::warn!(%error, "the list of transactions is incomplete");
+    }
+    listed
+}
+
+/// Visits the transactional ids that `filter` wants, in no order.
+pub(crate) fn for_each_listed(
+    hard: &TransactionsHard,
+    filter: &ListFilter,
+    now: Timestamp,
+    mut visit: impl FnMut(&str, &Transaction),
+) -> Result<(), TooCostly> {
+    let mut matcher = filter.pattern.as_ref().map(Pattern::matcher);
+    let producers: HashSet<_> = filter.producers.iter().collect();
+    let states: HashSet<_> = filter.states.iter().collect();
+    let wants_idle = states.is_empty() || states.iter().any(|state| state.is_idle());
+    let active = hard.active().map(|(id, known)| (id.as_str(), known.clone()));
+    for (id, known) in active.chain(wants_idle.then(|| hard.idle()).into_iter().flatten()) {
+        let is_wanted = (producers.is_empty() || producers.contains(&known.producer.id))
+            && (states.is_empty() || states.contains(&known.state))
+            && filter.longer_than.is_none_or(|least| is_older(&known, least, now));
+        if is_wanted && matcher.as_mut().map_or(Ok(true), |matcher| matcher.is_match(id))? {
+            visit(id, &known);
+        }
+    }
+    Ok(())
+}
+
+impl TransactionListing {
+    fn of(id: &str, known: &Transaction) -> Self {
+        Self { id: id.into(), producer: known.producer.id, state: known.state }
+    }
 }
 
 /// As in Kafka, one that was never begun counts as begun long ago.
-fn is_wanted(
-    filter: &ListFilter,
-    id: &TransactionalId,
-    known: &Transaction,
-    now: Timestamp,
-) -> bool {
+fn is_older(known: &Transaction, least: Duration, now: Timestamp) -> bool {
     let age_ms = now.get().saturating_sub(known.start.get());
-    let is_long = |longer_than: std::time::Duration| {
-        i64::try_from(longer_than.as_millis()).is_ok_and(|least| age_ms > least)
-    };
-    (filter.producers.is_empty() || filter.producers.contains(&known.producer.id))
-        && (filter.states.is_empty() || filter.states.contains(&known.state))
-        && filter.longer_than.is_none_or(is_long)
-        && filter.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id.as_str()))
+    i64::try_from(least.as_millis()).is_ok_and(|least| age_ms > least)
 }
 
 /// Those that are open or being ended.
 pub(super) fn overview(hard: &TransactionsHard) -> Vec<TransactionOverview> {
     let alive = hard
-        .iter()
+        .active()
         .filter(|(_, known)| known.state == TransactionState::Ongoing || known.state.is_ending());
     alive
         .map(|(id, known)| TransactionOverview {

@@ -29,8 +29,8 @@ pub(super) fn end(
     turn: &mut TransactionTurn<'_>,
     asked: &End,
 ) -> Result<ProducerIdAndEpoch, Refusal> {
-    let known = turn.hard().get(asked.id.as_str());
-    let known = known.ok_or(TransactionError::InvalidProducerIdMapping)?;
+    let known = turn.hard().lookup(asked.id.as_str());
+    let known = &known.ok_or(TransactionError::InvalidProducerIdMapping)?;
     if known.state.is_ending() {
         check_may_wait(known, asked)?;
         return Err(Refusal::UntilEnded);
@@ -63,7 +63,7 @@ pub(super) fn abort(
     id: &TransactionalId,
     cause: AbortCause,
 ) -> Result<(), TransactionError> {
-    let known = turn.hard().get(id.as_str()).ok_or(TransactionError::NotFound)?;
+    let known = &turn.hard().lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
     let now = turn.now.wall;
     let prepared = match own_version(turn) {
         TransactionVersion::V1 => known.fenced(now),

@@ -35,8 +35,9 @@ pub(super) fn prepare(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
-    prepared: Transaction,
+    mut prepared: Transaction,
 ) {
+    shard.topic_ids.drop_deleted(turn.image, id, &mut prepared);
     turn.cancel_timer(&TransactionTimer::Timeout(id.clone()));
     write(turn, id, prepared);
     finish(shard, turn, id);
@@ -45,7 +46,7 @@ pub(super) fn prepare(
 /// The shard was just read: what is prepared goes on to its end, what is open is watched.
 pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     let of = |wanted: fn(TransactionState) -> bool, turn: &TransactionTurn<'_>| {
-        let found = turn.hard().iter().filter(|(_, known)| wanted(known.state));
+        let found = turn.hard().active().filter(|(_, known)| wanted(known.state));
         let mut ids: Vec<_> = found.map(|(id, _)| id.clone()).collect();
         // The same log leads to the same errands in the same order.
         ids.sort_unstable();
@@ -53,6 +54,9 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     };
     for id in of(|state| state == TransactionState::Ongoing, turn) {
         watch(turn, &id);
+        if let Some(open) = turn.hard().lookup(id.as_str()) {
+            shard.topic_ids.bind(turn.image, &id, &[], open.partitions.iter());
+        }
     }
     for id in of(TransactionState::is_ending, turn) {
         finish(shard, turn, &id);
@@ -61,8 +65,8 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
 
 /// Sets the timer of a transaction that is open.
 pub(super) fn watch(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
-    let known = turn.hard().get(id.as_str());
-    if let Some(deadline) = known.and_then(Transaction::deadline) {
+    let known = turn.hard().lookup(id.as_str());
+    if let Some(deadline) = known.as_ref().and_then(Transaction::deadline) {
         let left_ms = deadline.get().saturating_sub(turn.now.wall.get());
         turn.set_timer(TransactionTimer::Timeout(id.clone()), left_ms);
     }
@@ -91,7 +95,7 @@ pub(super) fn markers_written(
 
 /// Has the markers of a prepared transaction written; without any it has ended.
 fn finish(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
-    let Some(known) = turn.hard().get(id.as_str()) else { return };
+    let Some(known) = turn.hard().lookup(id.as_str()) else { return };
     if known.partitions.is_empty() {
         return complete(shard, turn, id);
     }
@@ -116,7 +120,7 @@ fn finish(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &Transac
 /// Writes down that a transaction has ended, and takes care of those who waited for it.
 fn complete(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     shard.endings.by_id.remove(id);
-    let Some(known) = turn.hard().get(id.as_str()) else { return };
+    let Some(known) = turn.hard().lookup(id.as_str()) else { return };
     let completed = known.completed(turn.now.wall);
     write(turn, id, completed);
     waiting::ended(shard, turn, id);

@@ -4,13 +4,19 @@
 //! `transaction.abort.timed.out.transaction.cleanup.interval.ms`. Every
 //! `transaction.remove.expired.transaction.cleanup.interval.ms` all transactional ids are looked through, some in each turn, so
 //! that no command waits for all of them.
+//!
+//! When coordinator memory is nearly exhausted, the longest-idle ids expire early (`evict`).
+
+use std::time::Duration;
 
 use super::end::abort;
 use super::{
     TransactionRecord, TransactionState, TransactionTimer, TransactionTurn, Transactions, ending,
 };
 use crate::coordinator::TransactionalId;
+use crate::coordinator::packed::ScanCursor;
 use crate::observe::AbortCause;
+use crate::types::Timestamp;
 
 /// Transactional ids that one turn looks at.
 const LOOKS_PER_TURN: usize = 1_000;
@@ -21,10 +27,24 @@ const TURN_GAP_MS: i64 = 1;
 /// Wait before a transaction is tried to be aborted again: no producer id was at hand.
 const RETRY_AFTER_MS: i64 = 100;
 
-/// Transactional ids that are still to be looked at in this round.
+/// Idle ids that one eviction compares. They are scanned in hash order, so this is a random sample.
+const EVICTION_SAMPLE: usize = 8_192;
+
+/// One in so many ids of the sample is evicted: the oldest.
+const EVICTION_DIVISOR: usize = 8;
+
+/// An id that was used more recently than this is never evicted.
+const EVICTION_IDLE_MIN_MS: i64 = 30_000;
+
+/// The pause after an eviction that found too few ids that were idle for long enough.
+const EVICTION_BACKOFF: Duration = Duration::from_millis(500);
+
+/// The progress of expiry and eviction.
 #[derive(Debug, Default)]
 pub(super) struct ExpiryRound {
-    ids: Vec<TransactionalId>,
+    cursor: ScanCursor,
+    eviction_cursor: ScanCursor,
+    no_eviction_before: Duration,
 }
 
 /// The shard was just read: sets the timer of the first round.
@@ -38,7 +58,7 @@ pub(super) fn timed_out(
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
 ) {
-    let Some(known) = turn.hard().get(id.as_str()) else { return };
+    let Some(known) = turn.hard().lookup(id.as_str()) else { return };
     if known.state != TransactionState::Ongoing {
         return;
     }
@@ -57,28 +77,54 @@ pub(super) fn timed_out(
 
 /// Forgets transactional ids whose time has come.
 pub(super) fn expire(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
-    if shard.expiry.ids.is_empty() {
-        shard.expiry.ids = turn.hard().iter().map(|(id, _)| id.clone()).collect();
-        shard.expiry.ids.sort_unstable();
+    let cursor = &mut shard.expiry.cursor;
+    if cursor.is_finished() {
+        *cursor = ScanCursor::START;
     }
-    let from = shard.expiry.ids.len().saturating_sub(LOOKS_PER_TURN);
-    for id in shard.expiry.ids.split_off(from) {
-        if has_expired(shard, turn, &id) {
-            turn.write(TransactionRecord { id, value: None });
-            shard.metrics.transactional_ids_expired.increment();
-        }
-    }
+    let scanned = turn.hard().scan_idle(cursor, LOOKS_PER_TURN);
+    let idle_min_ms = shard.settings.transactional_id_expiration_ms;
+    let expired = longest_idle(scanned, usize::MAX, turn.now.wall, idle_min_ms);
+    shard.metrics.transactional_ids_expired.add(expired.len() as u64);
+    expired.into_iter().for_each(|id| turn.write(TransactionRecord { id, value: None }));
     set_timer(shard, turn);
 }
 
-fn has_expired(shard: &Transactions, turn: &TransactionTurn<'_>, id: &TransactionalId) -> bool {
-    let oldest = turn.now.wall.get().saturating_sub(shard.settings.transactional_id_expiration_ms);
-    let known = turn.hard().get(id.as_str());
-    known.is_some_and(|known| known.state.is_idle() && known.last_update.get() <= oldest)
+/// Expires some of the longest-idle ids early and returns their number.
+pub(super) fn evict(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) -> usize {
+    let progress = &mut shard.expiry;
+    if turn.now.monotonic < progress.no_eviction_before {
+        return 0;
+    }
+    let mut sample = turn.hard().scan_idle(&mut progress.eviction_cursor, EVICTION_SAMPLE);
+    if progress.eviction_cursor.is_finished() {
+        // The end of a scan may be too short to be a fair sample.
+        progress.eviction_cursor = ScanCursor::START;
+        sample = turn.hard().scan_idle(&mut progress.eviction_cursor, EVICTION_SAMPLE);
+    }
+    let quota = sample.len().div_ceil(EVICTION_DIVISOR);
+    let evicted = longest_idle(sample, quota, turn.now.wall, EVICTION_IDLE_MIN_MS);
+    let count = evicted.len();
+    if count < quota.max(1) {
+        progress.no_eviction_before = turn.now.monotonic + EVICTION_BACKOFF;
+    }
+    evicted.into_iter().for_each(|id| turn.write(TransactionRecord { id, value: None }));
+    count
+}
+
+/// At most `count_max` of the ids that have been idle for `idle_min_ms`, the oldest first.
+fn longest_idle(
+    mut ids: Vec<(Timestamp, &str)>,
+    count_max: usize,
+    now: Timestamp,
+    idle_min_ms: i64,
+) -> Vec<TransactionalId> {
+    ids.retain(|(last_use, _)| last_use.get() <= now.get().saturating_sub(idle_min_ms));
+    ids.sort_unstable();
+    ids.into_iter().take(count_max).map(|(_, id)| id.into()).collect()
 }
 
 fn set_timer(shard: &Transactions, turn: &mut TransactionTurn<'_>) {
-    let delay_ms = match shard.expiry.ids.is_empty() {
+    let delay_ms = match shard.expiry.cursor.is_finished() {
         true => shard.settings.remove_expired_transaction_cleanup_interval_ms,
         false => TURN_GAP_MS,
     };

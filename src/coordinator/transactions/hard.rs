@@ -1,14 +1,20 @@
 //! What the records of a shard add up to: the newest of each transactional id.
+//!
+//! An id without an open transaction is packed: it takes about 30 bytes beside its name.
 
 use std::collections::HashMap;
+use std::sync::OnceLock;
 
-use super::{Transaction, TransactionRecord};
+use super::{Transaction, TransactionRecord, TransactionState};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::machine::Entry;
-use crate::types::TopicPartition;
+use crate::coordinator::packed::{PackedMap, Packer, ScanCursor, Unpacker};
+use crate::types::{
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion,
+};
 
-/// Bytes that a transactional id takes about: its entry, its timer, its text with two counters.
-const ID_BYTES: usize = size_of::<TransactionalId>() * 2 + size_of::<Transaction>() + 96;
+/// Bytes that an open transaction takes about: its entry, its timer, the ids of its topics.
+const ID_BYTES: usize = size_of::<TransactionalId>() * 2 + size_of::<Transaction>() + 400;
 
 /// Bytes that a partition takes about: twice while markers are being written, and a name that only it may hold.
 const PARTITION_BYTES: usize = size_of::<TopicPartition>() * 2 + 48;
@@ -16,38 +22,127 @@ const PARTITION_BYTES: usize = size_of::<TopicPartition>() * 2 + 48;
 /// What the records of a shard add up to.
 #[derive(Debug, Default)]
 pub struct TransactionsHard {
-    transactions: HashMap<TransactionalId, Transaction>,
-    bytes: usize,
+    /// Ids whose transaction is open or ending.
+    active: HashMap<TransactionalId, Transaction>,
+    active_bytes: usize,
+    idle: PackedMap,
+    /// `idle`, unpacked for the accessors that return references. The broker never fills it.
+    unpacked: OnceLock<HashMap<TransactionalId, Transaction>>,
 }
 
 impl TransactionsHard {
-    /// What is known of a transactional id.
+    /// What is known of a transactional id. The first call for an idle id after a change unpacks
+    /// all idle ids.
     pub fn get(&self, id: &str) -> Option<&Transaction> {
-        self.transactions.get(id)
+        self.active.get(id).or_else(|| self.idle.get(id).and_then(|_| self.unpacked().get(id)))
     }
 
-    /// All of them, in no order.
+    /// All of them, in no order. The first call after a change unpacks all idle ids.
     pub fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
-        self.transactions.iter()
+        self.active.iter().chain(self.unpacked())
+    }
+
+    /// A copy of what is known of a transactional id.
+    pub(super) fn lookup(&self, id: &str) -> Option<Transaction> {
+        self.active.get(id).cloned().or_else(|| self.idle.get(id).map(unpack))
+    }
+
+    /// Ids whose transaction is open or ending, in no order.
+    pub(super) fn active(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
+        self.active.iter()
+    }
+
+    /// Ids without an open transaction, in no order.
+    pub(super) fn idle(&self) -> impl Iterator<Item = (&str, Transaction)> {
+        self.idle.iter().map(|(id, packed)| (id, unpack(packed)))
+    }
+
+    /// The next idle ids of a scan, each with the time of its last use.
+    pub(super) fn scan_idle(
+        &self,
+        cursor: &mut ScanCursor,
+        ids_max: usize,
+    ) -> Vec<(Timestamp, &str)> {
+        let entries = self.idle.scan(cursor, ids_max).into_iter();
+        entries.map(|(id, packed)| (Timestamp::new(Unpacker::new(packed).int()), id)).collect()
     }
 
     /// About how many bytes they take.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.active_bytes + self.idle.footprint_bytes()
     }
 
     /// Takes over what a record says.
     pub(super) fn apply(&mut self, entry: &Entry<TransactionRecord>) {
         // Nobody writes to this topic in transactions: neither Kafka nor this broker.
         let Entry::Record(TransactionRecord { id, value }) = entry else { return };
-        let before = match value {
-            Some((transaction, _)) => {
-                self.bytes += bytes_of(id, transaction);
-                self.transactions.insert(id.clone(), transaction.clone())
+        self.unpacked.take();
+        let before = self.active.remove(id);
+        self.active_bytes -= before.as_ref().map_or(0, |before| bytes_of(id, before));
+        match value {
+            Some((idle, _)) if idle.state.is_idle() => {
+                self.idle.insert(id.as_str(), pack(idle).as_bytes());
+                return;
             }
-            None => self.transactions.remove(id),
-        };
-        self.bytes -= before.map_or(0, |before| bytes_of(id, &before));
+            Some((transaction, _)) => {
+                self.active_bytes += bytes_of(id, transaction);
+                self.active.insert(id.clone(), transaction.clone());
+            }
+            None => {}
+        }
+        if before.is_none() {
+            self.idle.remove(id.as_str());
+        }
+    }
+
+    fn unpacked(&self) -> &HashMap<TransactionalId, Transaction> {
+        self.unpacked.get_or_init(|| self.idle().map(|(id, idle)| (id.into(), idle)).collect())
+    }
+}
+
+/// The time of the last use comes first, for scans. An idle id has no partitions.
+fn pack(idle: &Transaction) -> Packer {
+    let mut packer = Packer::default();
+    packer.int(idle.last_update.get());
+    packer.int(idle.producer.id.get());
+    packer.int(idle.producer.epoch.get());
+    packer.int(idle.previous_id.get());
+    packer.int(idle.next_id.get());
+    packer.int(idle.next_epoch.get());
+    packer.int(idle.last_epoch.get());
+    packer.int(idle.timeout_ms);
+    packer.int(idle.state.id());
+    let start = (idle.start != Timestamp::NONE).then(|| idle.start.get());
+    packer.int(start.is_some());
+    packer.int(start.map_or(0, |start| start.wrapping_sub(idle.last_update.get())));
+    packer.int(idle.version == TransactionVersion::V2);
+    packer
+}
+
+fn unpack(packed: &[u8]) -> Transaction {
+    let mut fields = Unpacker::new(packed);
+    let last_update = Timestamp::new(fields.int());
+    Transaction {
+        last_update,
+        producer: ProducerIdAndEpoch {
+            id: ProducerId::new(fields.int()),
+            epoch: ProducerEpoch::new(fields.int()),
+        },
+        previous_id: ProducerId::new(fields.int()),
+        next_id: ProducerId::new(fields.int()),
+        next_epoch: ProducerEpoch::new(fields.int()),
+        last_epoch: ProducerEpoch::new(fields.int()),
+        timeout_ms: fields.int(),
+        state: TransactionState::of_id(fields.int()).expect("a state was packed"),
+        start: match (fields.int::<i8>(), fields.int::<i64>()) {
+            (0, _) => Timestamp::NONE,
+            (_, relative) => Timestamp::new(relative.wrapping_add(last_update.get())),
+        },
+        version: match fields.int::<i8>() {
+            0 => TransactionVersion::V1,
+            _ => TransactionVersion::V2,
+        },
+        partitions: std::sync::Arc::default(),
     }
 }
 

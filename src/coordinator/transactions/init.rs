@@ -21,8 +21,8 @@ pub(super) fn init(
     if !(1..=shard.settings.transaction_max_timeout_ms).contains(&asked.timeout_ms) {
         return Err(TransactionError::InvalidTimeout.into());
     }
-    let known = match turn.hard().get(asked.id.as_str()) {
-        Some(known) => known.clone(),
+    let known = match turn.hard().lookup(asked.id.as_str()) {
+        Some(known) => known,
         None => Transaction::new(shard.new_producer_id()?),
     };
     check_claim(&known, asked.current)?;
@@ -32,7 +32,8 @@ pub(super) fn init(
         }
         TransactionState::Ongoing => {
             abort(shard, turn, &asked.id, AbortCause::Fenced)?;
-            let has_ended = turn.hard().get(asked.id.as_str()).is_some_and(|it| it.state.is_idle());
+            let has_ended =
+                turn.hard().lookup(asked.id.as_str()).is_some_and(|it| it.state.is_idle());
             return if has_ended { init(shard, turn, asked) } else { Err(Refusal::UntilEnded) };
         }
         _ => {}

@@ -26,6 +26,7 @@ mod state;
 mod stepper;
 #[cfg(test)]
 mod tests;
+mod topic_ids;
 mod transaction;
 mod waiting;
 
@@ -36,6 +37,7 @@ pub use commands::{
     End, InitProducer, ListFilter, Partitions, TransactionCommand, TransactionDescription,
     TransactionErrand, TransactionListing, TransactionOverview, TransactionReply, WriteMarkers,
 };
+pub(crate) use describe::for_each_listed;
 pub use error::TransactionError;
 pub use hard::TransactionsHard;
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
@@ -45,9 +47,10 @@ pub use transaction::Transaction;
 
 use self::ending::Endings;
 use self::expiry::ExpiryRound;
+use self::topic_ids::TopicIds;
 use self::waiting::{Asked, Waiting};
 use super::TransactionalId;
-use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Token, Turn};
+use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 use crate::observe::Metrics;
 use crate::types::{ProducerId, TransactionVersion};
 
@@ -78,6 +81,8 @@ pub struct Transactions {
     waiting: Waiting,
     /// How far the look for transactional ids that have expired has come.
     expiry: ExpiryRound,
+    /// Which topics open transactions wrote to.
+    topic_ids: TopicIds,
 }
 
 /// Timers of a shard of transactions.
@@ -105,7 +110,14 @@ impl Transactions {
             endings: Endings::default(),
             waiting: Waiting::default(),
             expiry: ExpiryRound::default(),
+            topic_ids: TopicIds::default(),
         }
+    }
+
+    /// Tells the shard how to read `transaction.partition.verification.enable`, which can change.
+    pub(crate) fn with_verification(mut self, is_on: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
+        self.topic_ids.writes_are_verified = is_on;
+        self
     }
 
     fn new_producer_id(&self) -> Result<ProducerId, TransactionError> {
@@ -118,9 +130,11 @@ impl Transactions {
         use TransactionReply as Reply;
         let verdict = match &asked.command {
             Ask::InitProducer(ask) => init::init(self, turn, ask).answered(Reply::InitProducer),
-            Ask::AddPartitions(ask) => partitions::add(turn, ask).answered(Reply::AddPartitions),
+            Ask::AddPartitions(ask) => {
+                partitions::add(self, turn, ask).answered(Reply::AddPartitions)
+            }
             Ask::VerifyPartitions(ask) => {
-                Some(Reply::VerifyPartitions(partitions::verify(turn.hard(), ask)))
+                Some(Reply::VerifyPartitions(partitions::verify(self, turn, ask)))
             }
             Ask::End(ask) => end::end(self, turn, ask).answered(Reply::End),
             Ask::MarkersWritten { id, errand, partitions } => {
@@ -177,7 +191,7 @@ impl<T> Decided<T> for Result<T, Refusal> {
 
 /// Writes down what a transactional id is from now on.
 fn write(turn: &mut TransactionTurn<'_>, id: &TransactionalId, transaction: Transaction) {
-    if let Some(before) = turn.hard().get(id.as_str()) {
+    if let Some(before) = turn.hard().lookup(id.as_str()) {
         let (state, before) = (transaction.state, before.state);
         assert!(state.may_follow(before), "{id:?} does not go from {before:?} to {state:?}");
     }
@@ -223,7 +237,7 @@ impl Machine for Transactions {
         expiry::loaded(self, turn);
     }
 
-    /// What was deleted is found out by those who write markers.
+    /// Deleted topics are dropped from a transaction when it ends.
     fn image_changed(&mut self, _turn: &mut TransactionTurn<'_>) {}
 
     fn apply(hard: &mut TransactionsHard, entry: &Entry<TransactionRecord>) {
@@ -247,9 +261,22 @@ impl Machine for Transactions {
 
     fn grows(&self, hard: &TransactionsHard, command: &TransactionCommand) -> bool {
         match command {
-            TransactionCommand::InitProducer(ask) => hard.get(ask.id.as_str()).is_none(),
+            TransactionCommand::InitProducer(ask) => hard.lookup(ask.id.as_str()).is_none(),
             TransactionCommand::AddPartitions(ask) => ask.partitions.len() > FEW_PARTITIONS,
             _ => false,
         }
+    }
+
+    fn is_slow(&self, _hard: &TransactionsHard, command: &TransactionCommand, _now: Now) -> bool {
+        matches!(command, TransactionCommand::List(_))
+    }
+
+    /// Each record is a complete state of its transactional id.
+    fn may_start_batch(_record: &TransactionRecord) -> bool {
+        true
+    }
+
+    fn evict_idle(&mut self, turn: &mut TransactionTurn<'_>) -> usize {
+        expiry::evict(self, turn)
     }
 }

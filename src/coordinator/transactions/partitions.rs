@@ -2,7 +2,7 @@
 
 use super::{
     Partitions, Refusal, Transaction, TransactionError, TransactionState, TransactionTurn,
-    TransactionsHard, ending, write,
+    Transactions, ending, write,
 };
 use crate::coordinator::TransactionalId;
 use crate::types::{ProducerIdAndEpoch, TopicPartition};
@@ -15,20 +15,26 @@ const RECORD_BYTES_MAX: usize = 1_000_000;
 const TOPIC_OVERHEAD: usize = 16;
 
 /// Makes partitions part of a transaction, which begins with the first of them.
-pub(super) fn add(turn: &mut TransactionTurn<'_>, asked: &Partitions) -> Result<(), Refusal> {
-    let known = turn.hard().get(asked.id.as_str()).ok_or_else(|| unknown(&asked.id))?;
+pub(super) fn add(
+    shard: &mut Transactions,
+    turn: &mut TransactionTurn<'_>,
+    asked: &Partitions,
+) -> Result<(), Refusal> {
+    let known = turn.hard().lookup(asked.id.as_str()).ok_or_else(|| unknown(&asked.id))?;
     check_producer(known.settled(), asked.producer)?;
     if known.state.is_ending() {
         return Err(Refusal::UntilEnded);
     }
     let is_open = known.state == TransactionState::Ongoing;
     if is_open && asked.partitions.iter().all(|partition| known.contains(partition)) {
+        shard.topic_ids.bind(turn.image, &asked.id, &known.partitions, &asked.partitions);
         return Ok(());
     }
     let next = known.with_partitions(&asked.partitions, asked.version, turn.now.wall);
     if bytes_of(&next.partitions) > RECORD_BYTES_MAX {
         return Err(TransactionError::InvalidRequest.into());
     }
+    shard.topic_ids.bind(turn.image, &asked.id, &known.partitions, &asked.partitions);
     write(turn, &asked.id, next);
     if !is_open {
         ending::watch(turn, &asked.id);
@@ -38,11 +44,19 @@ pub(super) fn add(turn: &mut TransactionTurn<'_>, asked: &Partitions) -> Result<
 
 /// Tells which partitions are part of the transaction that is open (KIP-890, part 1).
 pub(super) fn verify(
-    hard: &TransactionsHard,
+    shard: &mut Transactions,
+    turn: &TransactionTurn<'_>,
     asked: &Partitions,
 ) -> Vec<Result<(), TransactionError>> {
-    let known = hard.get(asked.id.as_str()).ok_or_else(|| unknown(&asked.id));
+    let known = turn.hard().lookup(asked.id.as_str());
+    let known = known.as_ref().ok_or_else(|| unknown(&asked.id));
     let known = known.and_then(|known| check_open(known, asked.producer));
+    if let Ok(open) = known
+        && open.state == TransactionState::Ongoing
+    {
+        let verified = asked.partitions.iter().filter(|partition| open.contains(partition));
+        shard.topic_ids.bind(turn.image, &asked.id, &open.partitions, verified);
+    }
     let verdict = |partition| match known {
         Ok(known) if known.contains(partition) => Ok(()),
         Ok(_) => Err(TransactionError::Abortable),

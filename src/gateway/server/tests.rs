@@ -17,10 +17,18 @@ const PATIENT: Limits =
 /// More than the buffers of a socket hold.
 const LARGE: usize = 64 << 20;
 
+async fn scrape(axum::Extension(peer): axum::Extension<Peer>) -> bytes::Bytes {
+    match peer.begin_scrape().await {
+        Some(permit) => bytes::Bytes::from_owner(permit.into_body("x".repeat(LARGE))),
+        None => "busy".into(),
+    }
+}
+
 async fn serve_with(limits: Limits) -> Gateway {
     let router = Router::new()
         .route("/", get(|| async { "small" }))
-        .route("/large", get(|| async { "x".repeat(LARGE) }));
+        .route("/large", get(|| async { "x".repeat(LARGE) }))
+        .route("/scrape", get(scrape));
     let bound = BoundGateway::bind("127.0.0.1:0").await.expect("a free port");
     bound.serve_routes(router, limits)
 }
@@ -94,7 +102,7 @@ async fn what_is_no_http_is_closed() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_limit_wait_and_those_that_take_nothing_make_room() {
+async fn connections_that_take_nothing_make_room() {
     let gateway = serve_with(Limits { kept_for: SHORT, finish_within: SHORT, ..PATIENT }).await;
     let request = b"GET /large HTTP/1.1\r\nhost: t\r\n\r\n";
     let stuck = [send(&gateway, request).await, send(&gateway, request).await];
@@ -111,4 +119,35 @@ async fn a_stop_is_not_held_up_by_peers() {
     let waiting = send(&gateway, ASK).await;
     timeout(LONG / 10, gateway.stop()).await.expect("it ends while all places are taken");
     drop((stuck, waiting));
+}
+
+#[tokio::test]
+async fn idle_connections_make_room_and_the_oldest_goes_first() {
+    let gateway = serve_with(Limits { connections: 4, ..PATIENT }).await;
+    let mut idle = Vec::new();
+    for _ in 0..40 {
+        idle.push(send(&gateway, b"GET / HT").await);
+    }
+    assert!(is_served(&gateway).await);
+    let mut newest = idle.pop().expect("40 connections");
+    newest.write_all(&ASK[8..]).await.expect("still open");
+    assert!(rest(newest).await.ends_with("small"));
+    assert_eq!(rest(idle.remove(0)).await, "");
+    gateway.stop().await;
+}
+
+#[tokio::test]
+async fn scrapes_that_are_never_read_hold_up_neither_probes_nor_the_next_scrape() {
+    const SCRAPE: &[u8] = b"GET /scrape HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n";
+    for (connections, next_bytes) in [(4, 0..1_000), (6, LARGE..usize::MAX)] {
+        let gateway = serve_with(Limits { connections, ..PATIENT }).await;
+        let mut stuck = [send(&gateway, SCRAPE).await, send(&gateway, SCRAPE).await];
+        for stream in &mut stuck {
+            stream.read_u8().await.expect("the response has begun");
+        }
+        assert!(is_served(&gateway).await);
+        // Refused if half of the connections scrape; otherwise served instead of a slow reader.
+        assert!(next_bytes.contains(&rest(send(&gateway, SCRAPE).await).await.len()));
+        gateway.stop().await;
+    }
 }

@@ -1,6 +1,8 @@
 //! ListTransactions (66), versions 0-2. KIP-664, KIP-994, KIP-1152.
+//!
+//! A pattern that exceeds the limits of `coordinator::pattern` is INVALID_REGULAR_EXPRESSION.
 
-use std::sync::Arc;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use kafka_protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
@@ -9,13 +11,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::broker::CoordinatorError;
+use crate::broker::off_thread;
 use crate::coordinator::pattern::Pattern;
-use crate::coordinator::transactions::{
-    ListFilter, TransactionCommand, TransactionListing, TransactionReply,
-};
-use crate::kafka::transactions::{self, state_name, state_of};
-use crate::kafka::{ErrorCode, Outcome, Request, codec, coordinators};
+use crate::coordinator::runtime::ShardView;
+use crate::coordinator::transactions::{ListFilter, Transactions, for_each_listed};
+use crate::kafka::listing::{self, Listing};
+use crate::kafka::transactions::{state_name, state_of};
+use crate::kafka::{ErrorCode, Outcome, Request, codec};
 use crate::types::ProducerId;
 
 /// Answers a ListTransactions request.
@@ -24,61 +26,69 @@ pub fn handle(request: Request) -> Outcome {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
-    let version = request.version;
-    let unknown: Vec<StrBytes> =
-        body.state_filters.iter().filter(|name| state_of(name).is_none()).cloned().collect();
-    let Ok(filter) = filter(&body) else {
-        return codec::reply(&failed(ErrorCode::InvalidRegularExpression), version);
-    };
-    // An empty filter would ask for all.
-    if !unknown.is_empty() && filter.states.is_empty() {
-        return codec::reply(&response(Vec::new(), unknown), version);
-    }
-    let broker = request.broker;
-    let bytes = broker.coordinator_memory.bytes();
-    let answering = Arc::clone(&broker);
-    coordinators::later_long(&broker, version, bytes, move || {
-        let listed = answering.transaction_call_each(|| TransactionCommand::List(filter.clone()));
-        async move { response(listed.await, unknown) }
-    })
-}
-
-fn filter(body: &ListTransactionsRequest) -> Result<ListFilter, String> {
-    let pattern = body.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    Ok(ListFilter {
-        states: body.state_filters.iter().filter_map(|name| state_of(name)).collect(),
-        producers: body.producer_id_filters.iter().map(|id| ProducerId::new(id.0)).collect(),
-        longer_than: u64::try_from(body.duration_filter).ok().map(Duration::from_millis),
-        pattern: pattern.map(Pattern::of_any_names).transpose()?,
-    })
-}
-
-/// A shard that this node has lost has no transactions here; any other failure is that of the whole request.
-fn response(
-    shards: Vec<Result<TransactionReply, CoordinatorError>>,
-    unknown: Vec<StrBytes>,
-) -> ListTransactionsResponse {
-    let mut states = Vec::new();
-    for shard in shards {
-        match shard {
-            Ok(TransactionReply::List(listed)) => states.extend(listed.iter().map(state)),
-            Ok(other) => transactions::unexpected(&other),
-            Err(error) => match coordinators::code(&error) {
-                ErrorCode::NotCoordinator => {}
-                code => return failed(code),
-            },
+    let Request { broker, version, .. } = request;
+    Outcome::Serial(Box::pin(async move {
+        match off_thread(move || Query::of(&body)).await {
+            // An empty filter would ask for all.
+            Ok(query) if !query.unknown_states.is_empty() && query.filter.states.is_empty() => {
+                codec::reply(&query.empty(None), version)
+            }
+            Ok(query) => listing::respond(broker, version, query).await,
+            Err(code) => codec::reply(&failed(code), version),
         }
-    }
-    ListTransactionsResponse::default()
-        .with_unknown_state_filters(unknown)
-        .with_transaction_states(states)
+    }))
 }
 
-fn state(listed: &TransactionListing) -> ListedTransaction {
-    ListedTransaction::default()
-        .with_transactional_id(codec::text(listed.id.as_str()).into())
-        .with_producer_id(WireProducerId(listed.producer.get()))
-        .with_transaction_state(codec::text(state_name(listed.state)))
+struct Query {
+    filter: ListFilter,
+    unknown_states: Vec<StrBytes>,
+}
+
+impl Query {
+    /// Compiles the pattern, so it runs on the blocking pool.
+    fn of(body: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
+        let pattern = body.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
+        let pattern = pattern.map(Pattern::of_any_names).transpose();
+        let mut seen = HashSet::new();
+        let names: Vec<_> = body.state_filters.iter().filter(|name| seen.insert(*name)).collect();
+        let filter = ListFilter {
+            states: names.iter().filter_map(|name| state_of(name)).collect(),
+            producers: body.producer_id_filters.iter().map(|id| ProducerId::new(id.0)).collect(),
+            longer_than: u64::try_from(body.duration_filter).ok().map(Duration::from_millis),
+            pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
+        };
+        let unknown = names.into_iter().filter(|name| state_of(name).is_none());
+        Ok(Self { filter, unknown_states: unknown.cloned().collect() })
+    }
+}
+
+impl Listing for Query {
+    type Machine = Transactions;
+    type Row = ListedTransaction;
+    type Message = ListTransactionsResponse;
+
+    const API: &'static str = "ListTransactions";
+    const FLEXIBLE_FROM: i16 = 0;
+
+    fn rows(
+        &self,
+        shard: &ShardView<'_, Transactions>,
+        mut emit: impl FnMut(ListedTransaction),
+    ) -> Result<(), ErrorCode> {
+        let listed = for_each_listed(shard.hard, &self.filter, shard.now.wall, |id, known| {
+            let row = ListedTransaction::default()
+                .with_transactional_id(codec::text(id).into())
+                .with_producer_id(WireProducerId(known.producer.id.get()))
+                .with_transaction_state(codec::text(state_name(known.state)));
+            emit(row);
+        });
+        listed.map_err(|_| ErrorCode::InvalidRegularExpression)
+    }
+
+    fn empty(&self, error: Option<ErrorCode>) -> ListTransactionsResponse {
+        let listed = ListTransactionsResponse::default();
+        error.map_or_else(|| listed.with_unknown_state_filters(self.unknown_states.clone()), failed)
+    }
 }
 
 fn failed(code: ErrorCode) -> ListTransactionsResponse {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::coordinator::pattern::Pattern;
+use crate::coordinator::pattern::{Pattern, WorkBudget};
 use crate::metadata::Topic;
 use crate::types::{TopicName, Uuid};
 
@@ -15,8 +15,9 @@ fn matched(pattern: &str) -> Vec<String> {
         let topic = Topic { id: Uuid::ZERO, name: name.clone(), partitions: Vec::new() };
         topics.insert(name, Arc::new(topic));
     }
-    let pattern = Pattern::of_topics(pattern).expect("a pattern");
-    pattern.topics(&topics).iter().map(ToString::to_string).collect()
+    let pattern = Pattern::of_any_names(pattern).expect("a pattern");
+    let matched = pattern.topics(&topics, &mut WorkBudget::for_patterns(1)).expect("cheap");
+    matched.iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -43,10 +44,10 @@ fn what_is_no_pattern_or_too_large_is_refused() {
     for pattern in
         ["[", "a)", "(a", "(?=a)", r"(a)\1", "*", "(?x) a # (", "((a{1000}){1000}){1000}"]
     {
-        assert!(Pattern::of_topics(pattern).is_err(), "{pattern}");
+        assert!(Pattern::of_any_names(pattern).is_err(), "{pattern}");
     }
     // Valid only together with what the pattern is wrapped in.
-    assert!(Pattern::of_topics("a)|(?:b").is_err());
+    assert!(Pattern::of_any_names("a)|(?:b").is_err());
 }
 
 #[test]

@@ -134,3 +134,48 @@ fn patterns_of_a_group_that_kafka_left_unmatched_are_matched() {
     assert_eq!(a.owned.len(), 1);
     assert_eq!(bench.group().resolved.len(), 1);
 }
+
+#[test]
+fn a_stored_pattern_that_cannot_be_compiled_keeps_its_partitions() {
+    let mut bench = Bench::new();
+    bench.stepper.topic("a1", 2);
+    let mut a = Consumer::matching("a", "a.*");
+    bench.join(&mut a);
+    // An earlier release accepted this pattern; RE2/J does not.
+    let stored = bench.written_since(0).into_iter().map(|mut record| {
+        match &mut record {
+            GroupRecord::RegularExpression { expression, .. } => *expression = "a.++".to_owned(),
+            GroupRecord::ConsumerMember { value: Some(member), .. } => {
+                member.subscribed_topic_regex = Some("a.++".to_owned());
+            }
+            _ => {}
+        }
+        Groups::encode(&record)
+    });
+    bench.stepper.restart_with(stored.collect());
+    a.pattern = Some("a.++");
+    let mark = bench.mark();
+    for _ in 0..31 {
+        bench.stepper.advance_ms(20_000);
+        bench.beat(&mut a);
+    }
+    assert_eq!(bench.written(mark), ["regex a.++"]);
+    assert_eq!((a.epoch, a.owned.len()), (2, 2));
+}
+
+#[test]
+fn exactly_the_heartbeats_that_match_patterns_leave_the_async_threads() {
+    let mut bench = Bench::new();
+    let mut a = Consumer::matching("a", "a.*");
+    let is_slow = |bench: &Bench, pattern| {
+        let Stepper { machine, hard, now, .. } = &bench.stepper;
+        super::super::may_match_patterns(machine, hard, GROUP, pattern, now.wall)
+    };
+    assert!(is_slow(&bench, Some("a.*")) && !is_slow(&bench, None));
+    bench.join(&mut a);
+    assert!(!is_slow(&bench, Some("a.*")) && is_slow(&bench, Some("b.*")));
+    bench.stepper.image.end_offset = crate::types::Offset::new(7);
+    bench.stepper.topic("a1", 1);
+    bench.stepper.advance_ms(10_001);
+    assert!(is_slow(&bench, None), "the pattern is due to be matched again");
+}

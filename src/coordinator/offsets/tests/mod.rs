@@ -4,8 +4,11 @@ mod admin;
 mod commit;
 mod counts;
 mod expiry;
+mod idle;
 mod model;
 mod pending;
+mod recreated;
+mod sizes;
 mod transactional;
 
 use std::sync::Arc;

@@ -158,6 +158,7 @@ fn offsets_of_open_transactions_do_not_count_for_another_topic_of_the_same_name(
     Groups::apply(&mut stepper.hard, &entry);
     // Nobody looks between the two.
     Arc::make_mut(&mut stepper.image.topics).clear();
+    Arc::make_mut(&mut stepper.image.removed_topics).push_back(id);
     stepper.topic("t", 1);
     Groups::apply(&mut stepper.hard, &ended(7, Outcome::Commit));
     assert_eq!(list(&mut stepper, &[], &[]).len(), 0);

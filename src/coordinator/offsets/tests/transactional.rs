@@ -34,7 +34,7 @@ fn in_topic(topic: &str, partition: i32, offset: i64) -> TxnOffsetCommitRequestT
 }
 
 /// One offset of topic `t` from who is no member.
-fn request(
+pub(super) fn request(
     of: ProducerIdAndEpoch,
     group: &str,
     partition: i32,
@@ -95,7 +95,11 @@ pub(super) fn commit_in(
     answer(stepper, token).expect("an answer")
 }
 
-fn marker(of: ProducerIdAndEpoch, outcome: Outcome, version: TransactionVersion) -> Marker {
+pub(super) fn marker(
+    of: ProducerIdAndEpoch,
+    outcome: Outcome,
+    version: TransactionVersion,
+) -> Marker {
     Marker { producer: of, outcome, coordinator_epoch: 0, version }
 }
 

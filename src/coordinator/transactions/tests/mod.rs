@@ -2,11 +2,13 @@
 
 mod describe;
 mod ending;
+mod eviction;
 mod expiry;
 mod init;
 mod life;
 mod overflow;
 mod record;
+mod recreated;
 mod table;
 mod waiting;
 

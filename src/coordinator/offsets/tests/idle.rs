@@ -1,0 +1,89 @@
+//! Groups that were used once and left are packed, and behave as before.
+
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+
+use super::*;
+
+const GROUPS: usize = 300;
+
+/// Returns the member's epoch.
+fn heartbeat(stepper: &mut Stepper, group: &str, epoch: i32) -> i32 {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(text("member"))
+        .with_member_epoch(epoch)
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![text("t").into()]))
+        .with_topic_partitions(Some(Vec::new()));
+    let reply = stepper.ask(GroupCommand::ConsumerHeartbeat(call(1, request)));
+    let GroupReply::ConsumerHeartbeat(response) = reply else { panic!("{reply:?}") };
+    assert_eq!(response.error_code, 0);
+    response.member_epoch
+}
+
+/// Groups `g0`, `g1`, ... are classic, of the consumer protocol and without members, in turn.
+fn abandoned() -> Stepper {
+    let mut stepper = stepper();
+    stepper.topic("t", 2);
+    for number in 0..GROUPS {
+        let group: &'static str = format!("g{number}").leak();
+        match number % 3 {
+            0 => Member::join(&mut stepper, group, &["t"]).leave(&mut stepper),
+            1 => [0, -1].into_iter().for_each(|epoch| _ = heartbeat(&mut stepper, group, epoch)),
+            _ => {}
+        }
+        commit_simple(&mut stepper, group, "t", 1, number as i64);
+    }
+    stepper
+}
+
+#[test]
+fn abandoned_groups_are_packed_and_still_listed_and_fetched() {
+    let mut stepper = abandoned();
+    let listed = list(&mut stepper, &[], &[]);
+    assert_eq!(listed.len(), GROUPS);
+    for _ in 0..2 {
+        assert!(stepper.state_bytes() < GROUPS * 70 + 4_000, "{}", stepper.state_bytes());
+        assert!(stepper.machine.classic.len() <= 1 && stepper.machine.consumer.len() <= 1);
+        assert_eq!(list(&mut stepper, &["empty"], &["consumer"]).len(), GROUPS / 3);
+        assert_eq!(list(&mut stepper, &["stable"], &[]), []);
+        for number in 0..GROUPS {
+            let offsets = fetch_all(&mut stepper, &format!("g{number}"));
+            assert_eq!(offsets, [("t".to_owned(), 1, number as i64)]);
+        }
+        assert_eq!(stepper.hard.offsets.groups().count(), GROUPS);
+        stepper.restart();
+        assert_eq!(list(&mut stepper, &[], &[]), listed);
+    }
+}
+
+#[test]
+fn a_packed_group_continues_its_generations_and_epochs() {
+    let mut stepper = abandoned();
+    let request = JoinGroupRequest::default()
+        .with_group_id(text("g0").into())
+        .with_session_timeout_ms(30_000)
+        .with_protocol_type(text("consumer"))
+        .with_protocols(vec![protocol(&["t"])]);
+    let reply = stepper.ask(GroupCommand::Join(call(3, request)));
+    let GroupReply::Join(joined) = reply else { panic!("{reply:?}") };
+    assert_eq!(joined.generation_id, 3, "joined, left, joined");
+    assert_eq!(heartbeat(&mut stepper, "g1", 0), 4);
+    assert_eq!(list(&mut stepper, &["completingrebalance"], &[]).len(), 1, "not yet in a record");
+    assert_eq!(list(&mut stepper, &[], &[]).len(), GROUPS);
+    assert_eq!([delete_group(&mut stepper, "g3"), delete_group(&mut stepper, "g4")], [0, 0]);
+    assert_eq!(delete_group(&mut stepper, "g0"), 68, "NON_EMPTY_GROUP");
+    assert_eq!(list(&mut stepper, &[], &[]).len(), GROUPS - 2);
+}
+
+#[test]
+fn packed_groups_expire_with_their_retention_and_not_before() {
+    let mut stepper = abandoned();
+    let written = stepper.log.len();
+    stepper.advance_ms(24 * HOUR_MS - 1);
+    assert_eq!(stepper.log.len(), written);
+    stepper.advance_ms(HOUR_MS / 2);
+    assert_eq!(list(&mut stepper, &[], &[]), []);
+    assert!(stepper.log.compacted().is_empty());
+    assert_eq!(stepper.state_bytes(), 0);
+}

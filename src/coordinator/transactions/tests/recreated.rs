@@ -1,0 +1,55 @@
+//! A topic is deleted and created again while a transaction is open.
+
+use super::*;
+use crate::metadata::Topic;
+use crate::types::{TopicName, TopicPartition};
+
+fn create(it: &mut Stepper, name: &str) {
+    let name = TopicName::new(name).unwrap();
+    let topic = Topic { id: it.new_uuid(), name: name.clone(), partitions: Vec::new() };
+    Arc::make_mut(&mut it.image.topics).insert(name, Arc::new(topic));
+}
+
+/// The partitions that get a marker if `t` is replaced and then `afterwards` happens.
+fn marked(
+    is_restarted: bool,
+    afterwards: impl FnOnce(&mut Stepper, ProducerIdAndEpoch),
+) -> Vec<TopicPartition> {
+    let mut it = Stepper::new(2);
+    create(&mut it, "kept");
+    create(&mut it, "t");
+    let producer = it.init("id", None).unwrap();
+    it.add("id", producer, &[at("kept", 0), at("t", 0), at("t", 1)], V1).unwrap();
+    if is_restarted {
+        it.restart();
+    }
+    create(&mut it, "t");
+    afterwards(&mut it, producer);
+    it.end("id", producer, Commit, V1).unwrap();
+    it.errands[0].partitions.clone()
+}
+
+#[test]
+fn the_new_topic_gets_no_marker() {
+    for is_restarted in [false, true] {
+        assert_eq!(marked(is_restarted, |_, _| {}), [at("kept", 0)]);
+    }
+}
+
+#[test]
+fn a_partition_of_the_new_topic_that_the_producer_uses_gets_its_marker() {
+    let added = marked(false, |it, producer| it.add("id", producer, &[at("t", 1)], V2).unwrap());
+    let verified = marked(false, |it, producer| {
+        let asked =
+            Partitions { id: "id".into(), producer, partitions: vec![at("t", 1)], version: V1 };
+        it.ask(TransactionCommand::VerifyPartitions(asked));
+    });
+    assert_eq!(added, [at("kept", 0), at("t", 1)]);
+    assert_eq!(verified, added);
+}
+
+#[test]
+fn without_verification_every_partition_gets_its_marker() {
+    let all = marked(false, |it, _| it.machine.topic_ids.writes_are_verified = Arc::new(|| false));
+    assert_eq!(all.len(), 3, "the producer may have written to the new topic unseen");
+}

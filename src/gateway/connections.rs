@@ -1,0 +1,170 @@
+//! The open connections of the HTTP port, and which of them is closed to make room.
+//!
+//! A new connection never waits, so probes are answered whatever other peers do: when the table is
+//! full, the connection whose last request is oldest is closed. Scrapes are spared, but only half of
+//! the connections may scrape at a time, and only a few may hold a response.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::env::Shutdown;
+
+/// Responses to scrapes that are being built or sent at a time.
+const SCRAPE_RESPONSES_MAX: usize = 2;
+
+/// A scrape that has waited this long closes the connection that is slowest to read its response.
+const SLOW_READER_AFTER: Duration = Duration::from_secs(2);
+
+/// The connections of one port.
+#[derive(Debug)]
+pub(super) struct Connections {
+    connections_max: usize,
+    table: Mutex<Table>,
+    responses: Arc<Semaphore>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    by_id: HashMap<u64, Entry>,
+    /// Counts events; orders them and names connections.
+    ticks: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    activity: Activity,
+    since_tick: u64,
+    close: Shutdown,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    /// Anything but a scrape: other requests are answered at once.
+    Idle,
+    /// A scrape waits, or its response is being built.
+    Scraping,
+    /// The response to a scrape is being sent.
+    Sending,
+}
+
+/// One connection; handlers find it among the extensions of a request.
+#[derive(Clone, Debug)]
+pub(super) struct Peer {
+    connections: Arc<Connections>,
+    id: u64,
+    /// Requested when the connection must make room.
+    pub(super) close: Shutdown,
+}
+
+/// The right to hold one response to a scrape.
+#[derive(Debug)]
+pub(super) struct ScrapePermit {
+    peer: Peer,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// A response to a scrape, which holds its permit until it has been sent.
+#[derive(Debug)]
+pub(super) struct ScrapeBody {
+    text: String,
+    _permit: ScrapePermit,
+}
+
+impl Connections {
+    pub(super) fn new(connections_max: usize) -> Arc<Self> {
+        let responses = Arc::new(Semaphore::new(SCRAPE_RESPONSES_MAX));
+        Arc::new(Self { connections_max, table: Mutex::default(), responses })
+    }
+
+    /// Registers a new connection, and closes another if there are too many.
+    pub(super) fn admit(self: &Arc<Self>) -> Peer {
+        let mut table = self.table.lock();
+        if table.by_id.len() >= self.connections_max {
+            table.close_oldest(Activity::Idle);
+        }
+        table.ticks += 1;
+        let (id, close) = (table.ticks, Shutdown::default());
+        table
+            .by_id
+            .insert(id, Entry { activity: Activity::Idle, since_tick: id, close: close.clone() });
+        Peer { connections: Arc::clone(self), id, close }
+    }
+}
+
+impl Table {
+    fn close_oldest(&mut self, activity: Activity) {
+        let candidates = self.by_id.iter().filter(|(_, entry)| entry.activity == activity);
+        let oldest = candidates.min_by_key(|(_, entry)| entry.since_tick).map(|(id, _)| *id);
+        if let Some(entry) = oldest.and_then(|id| self.by_id.remove(&id)) {
+            entry.close.request();
+        }
+    }
+
+    fn set(&mut self, id: u64, activity: Activity) {
+        self.ticks += 1;
+        if let Some(entry) = self.by_id.get_mut(&id) {
+            (entry.activity, entry.since_tick) = (activity, self.ticks);
+        }
+    }
+}
+
+impl Peer {
+    /// A request has arrived.
+    pub(super) fn touch(&self) {
+        let mut table = self.connections.table.lock();
+        if let Some(activity) = table.by_id.get(&self.id).map(|entry| entry.activity) {
+            table.set(self.id, activity);
+        }
+    }
+
+    /// The connection has ended.
+    pub(super) fn leave(&self) {
+        self.connections.table.lock().by_id.remove(&self.id);
+    }
+
+    /// Waits until a response may be built; `None` if too many scrapes are in progress.
+    pub(super) async fn begin_scrape(&self) -> Option<ScrapePermit> {
+        let Connections { connections_max, table, responses } = &*self.connections;
+        {
+            let mut table = table.lock();
+            let scrapes = table.by_id.values().filter(|entry| entry.activity != Activity::Idle);
+            if scrapes.count() >= connections_max / 2 {
+                return None;
+            }
+            table.set(self.id, Activity::Scraping);
+        }
+        let mut acquire = std::pin::pin!(Arc::clone(responses).acquire_owned());
+        loop {
+            match timeout(SLOW_READER_AFTER, acquire.as_mut()).await {
+                Ok(permit) => {
+                    return Some(ScrapePermit { peer: self.clone(), _permit: permit.ok()? });
+                }
+                Err(_) => table.lock().close_oldest(Activity::Sending),
+            }
+        }
+    }
+}
+
+impl ScrapePermit {
+    pub(super) fn into_body(self, text: String) -> ScrapeBody {
+        self.peer.connections.table.lock().set(self.peer.id, Activity::Sending);
+        ScrapeBody { text, _permit: self }
+    }
+}
+
+impl Drop for ScrapePermit {
+    fn drop(&mut self) {
+        self.peer.connections.table.lock().set(self.peer.id, Activity::Idle);
+    }
+}
+
+impl AsRef<[u8]> for ScrapeBody {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}

@@ -1,0 +1,183 @@
+//! Coordinators in a running broker: memory pressure, batch sizes, recreated topics, and what the
+//! HTTP port shows of them.
+
+use std::sync::Arc;
+
+use highwater::broker::{CONSUMER_OFFSETS, CoordinatorError};
+use highwater::config::{BrokerSettings, Sources, load};
+use highwater::coordinator::groups::{GroupCommand, GroupReply};
+use highwater::coordinator::runtime::CallError;
+use highwater::coordinator::transactions::{InitProducer, TransactionCommand, TransactionReply};
+use highwater::gateway::BoundGateway;
+use highwater::observe::Phase;
+use highwater::types::{Outcome, TransactionVersion};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::support::broker::{Life, Node};
+use crate::support::group_requests::{call, commit_request, join_request, offsets_with};
+use crate::support::transactions::Producer;
+
+fn settings(flags: &[(&str, &str)]) -> BrokerSettings {
+    let flags = flags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    load(Sources { flags, ..Sources::default() }).unwrap().settings
+}
+
+/// Commits the first partitions of `t`; returns the error code of the first.
+async fn commit(life: &Life, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
+    let request =
+        commit_request(group, "t", offsets_with(partitions, "")).with_retention_time_ms(-1);
+    let reply =
+        life.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await?;
+    let GroupReply::CommitOffsets(response) = reply else { panic!("{reply:?}") };
+    Ok(response.topics[0].partitions[0].error_code)
+}
+
+async fn get(life: &Life, path: &str) -> String {
+    let gateway = BoundGateway::bind("127.0.0.1:0").await.unwrap().serve(Arc::clone(&life.broker));
+    let mut stream = tokio::net::TcpStream::connect(gateway.address()).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    gateway.stop().await;
+    response
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_transactional_ids_make_room_for_new_ones_once_they_are_not_recent() {
+    let (node, clock) = Node::in_frozen_time();
+    let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
+    let node = Node { budget_bytes: 100_000, settings, ..node };
+    let life = node.start();
+    life.broker.ensure_producer_ids().finish().await.unwrap();
+    let name = |number: usize| format!("{number:01000}");
+    let init = |number| {
+        let id = name(number).as_str().into();
+        let asked = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
+        life.broker.transaction_call(&name(number), TransactionCommand::InitProducer(asked))
+    };
+    let mut count = 0;
+    let refused = loop {
+        match init(count).await {
+            Ok(_) => count += 1,
+            Err(error) => break error,
+        }
+        clock.advance_ms(1);
+    };
+    assert!(matches!(refused, CoordinatorError::Call(CallError::NoMemory)), "{refused}");
+    assert!((40..50).contains(&count), "{count} ids of 1 KB in 50 KB");
+
+    clock.advance_ms(30_000);
+    let is_known = async |number| {
+        let describe = TransactionCommand::Describe(name(number).as_str().into());
+        let reply = life.broker.transaction_call(&name(number), describe).await.unwrap();
+        matches!(reply, TransactionReply::Describe(Ok(_)))
+    };
+    while is_known(0).await {}
+    assert!(is_known(count - 1).await);
+    assert!(matches!(init(count).await, Ok(TransactionReply::InitProducer(Ok(_)))));
+    let evicted = format!("\nhighwater_transactional_ids_evicted_total {}\n", count.div_ceil(8));
+    assert!(get(&life, "/metrics").await.contains(&evicted));
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_size_of_a_commit_follows_max_message_bytes_and_its_batches_are_bounded() {
+    let node = Node::new();
+    let life = node.start();
+    life.create("t", 200, &[]);
+    let group = "g".repeat(32_000);
+    assert_eq!(commit(&life, &group, 200).await.unwrap(), 28, "INVALID_COMMIT_OFFSET_SIZE");
+    life.configure(CONSUMER_OFFSETS, &[("max.message.bytes", "10000000")]);
+    assert_eq!(commit(&life, &group, 200).await.unwrap(), 0);
+    life.broker.group_call(&group, GroupCommand::DeleteGroup(group.as_str().into())).await.unwrap();
+    let shard = life.broker.group_shard(&group).unwrap();
+    life.stop().await;
+
+    let segment = node.path().join(format!("{CONSUMER_OFFSETS}-{shard}/{:020}.log", 0));
+    let bytes = std::fs::read(segment).unwrap();
+    assert!(bytes.len() > 2 * 200 * 32_000, "commits and tombstones");
+    let mut rest = &bytes[..];
+    while !rest.is_empty() {
+        let size = 12 + u32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize;
+        assert!(size <= 1_048_588, "a batch of {size} bytes");
+        rest = &rest[size..];
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_topic_inherits_neither_offsets_nor_the_marker_of_an_open_transaction() {
+    let node = Node::new();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    commit(&life, "g", 1).await.unwrap();
+    let mut producer = Producer::begin(&life, "id", TransactionVersion::V1).await;
+    producer.add(&life, &[("t", 0)]).await;
+    producer.send(&life).await.unwrap();
+    // The tombstones are never written.
+    life.broker.stop_groups();
+    life.delete("t");
+    life.create("t", 1, &[]);
+    producer.end(&life, Outcome::Commit).await;
+    assert_eq!(life.send_value("t", "first").await.get(), 0);
+    life.crash().await;
+
+    let life = node.start();
+    assert_eq!(life.broker.group_lags().await.groups.len(), 0);
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metrics_have_series_for_a_bounded_number_of_groups_and_totals_for_all() {
+    let node =
+        Node { settings: settings(&[("highwater.metrics.group.series.max", "20")]), ..Node::new() };
+    let life = node.start();
+    life.create("t", 1, &[]);
+    for number in 0..10 {
+        commit(&life, &format!("idle-{number}"), 1).await.unwrap();
+    }
+    let join =
+        join_request("live", 1).with_session_timeout_ms(60_000).with_rebalance_timeout_ms(60_000);
+    life.broker.group_call("live", GroupCommand::Join(call(3, join))).await.unwrap();
+    let metrics = get(&life, "/metrics").await;
+    // Two series for the group with a member, seven for each of two others.
+    assert_eq!(metrics.matches("{consumergroup=").count(), 16, "{metrics}");
+    for line in [
+        "kafka_consumergroup_members{consumergroup=\"live\"} 1",
+        "highwater_consumergroups_omitted 8",
+        "kafka_server_group_coordinator_metrics_group_count{protocol=\"classic\"} 11",
+        "kafka_server_group_coordinator_metrics_offset_count 10",
+    ] {
+        assert!(metrics.lines().any(|found| found == line), "{line}\n{metrics}");
+    }
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_that_cannot_be_loaded_is_named_by_the_readiness_probe() {
+    let node = Node::new();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    for _ in 0..3 {
+        commit(&life, "g", 1).await.unwrap();
+    }
+    let shard = life.broker.group_shard("g").unwrap();
+    life.stop().await;
+    let segment = node.path().join(format!("{CONSUMER_OFFSETS}-{shard}/{:020}.log", 0));
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[80] ^= 1;
+    std::fs::write(&segment, &bytes).unwrap();
+
+    let life = node.start();
+    life.broker.health.enter(Phase::Ready);
+    assert!(commit(&life, "g", 1).await.is_err());
+    let ready = get(&life, "/readyz").await;
+    assert!(ready.starts_with("HTTP/1.1 503 "), "{ready}");
+    assert!(ready.contains(&format!("{CONSUMER_OFFSETS}-{shard} is offline")), "{ready}");
+    assert!(ready.contains("highwater repair"), "{ready}");
+    assert!(get(&life, "/healthz").await.starts_with("HTTP/1.1 200 "));
+    // The node checks its logs at the end.
+    bytes[80] ^= 1;
+    std::fs::write(&segment, &bytes).unwrap();
+    life.stop().await;
+}
