@@ -214,10 +214,13 @@ struct Loader<'a> {
 
 impl Loader<'_> {
     fn assign(&mut self, assignment: &Assignment) {
-        let Assignment { key, text, origin, author } = assignment;
+        let Assignment { key, text, origin, author, has_dropped_backslash } = assignment;
         let Some(setting) = table::broker(key) else {
             return self.without_row(key, origin);
         };
+        if *has_dropped_backslash && paths::KEYS.contains(&setting.name) {
+            return self.findings.refuse(origin.clone(), key, paths::WINDOWS_PATH.to_owned());
+        }
         match (author, setting.status) {
             (Author::Default, _) | (_, Status::Acts) => {}
             (_, Status::Later) => self.later.push(key.clone()),

@@ -10,7 +10,7 @@ use super::environment::{default_of_variable, setting_of_variable};
 use super::layers::Origin;
 use super::load::{Findings, Note, PropertiesFile, Sources};
 use super::properties::{self, Entry};
-use super::{encoding, listeners, paths};
+use super::{encoding, listeners};
 
 /// Largest properties file, and largest file that a config provider reads.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -39,6 +39,8 @@ pub(super) struct Assignment {
     pub(super) text: String,
     pub(super) origin: Origin,
     pub(super) author: Author,
+    /// The file had a backslash here that escaped nothing and is gone from `text`.
+    pub(super) has_dropped_backslash: bool,
 }
 
 /// Who chose a value.
@@ -118,6 +120,9 @@ impl Merge<'_> {
             }
             let (key, text) = (entry.property.key, entry.property.value);
             let replaced = self.assign(&key, &text, origin.clone(), Author::Operator);
+            if let Some((_, assigned)) = self.by_key.get_mut(&key) {
+                assigned.has_dropped_backslash = entry.has_dropped_backslash;
+            }
             if replaced.is_some_and(|replaced| replaced.author == Author::Operator) {
                 self.findings.notes.push(Note::Twice { key, origin });
             }
@@ -150,7 +155,8 @@ impl Merge<'_> {
         author: Author,
     ) -> Option<Assignment> {
         let text = properties::trim(text).to_owned();
-        let assignment = Assignment { key: key.to_owned(), text, origin, author };
+        let assignment =
+            Assignment { key: key.to_owned(), text, origin, author, has_dropped_backslash: false };
         self.count += 1;
         let replaced = self.by_key.insert(key.to_owned(), (self.count, assignment));
         replaced.map(|(_, replaced)| replaced)
@@ -182,6 +188,5 @@ fn misread<'e>(entry: &'e Entry, wide: Option<&str>) -> Option<(&'e str, String)
                       the next line; remove the white space";
         return Some((key, reason.to_owned()));
     }
-    (entry.has_dropped_backslash && paths::KEYS.contains(&key))
-        .then(|| (key, paths::WINDOWS_PATH.to_owned()))
+    None
 }

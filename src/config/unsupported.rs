@@ -22,6 +22,9 @@ const AUTHORIZER: &str = "authorizer.class.name";
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 
+/// A client chooses the keys of dynamic configs; longer ones are truncated in warnings.
+const LOGGED_KEY_CHARS_MAX: usize = 200;
+
 /// They act, but no value above 1 can be met.
 const REPLICATION_FACTORS: [(&str, &str); 3] = [
     ("default.replication.factor", "topics that do not ask for one replica are refused"),
@@ -111,7 +114,8 @@ pub(crate) fn ineffective_overrides(
             Some(_) if key == "config.providers" => "has no effect after the start".to_owned(),
             Some(_) => return None,
         };
-        Some(format!("{} {reason}", key.escape_debug()))
+        let key: String = key.escape_debug().take(LOGGED_KEY_CHARS_MAX).collect();
+        Some(format!("{key} {reason}"))
     };
     overrides.iter().filter_map(warning).collect()
 }

@@ -168,8 +168,9 @@ impl Broker {
             return planned.into_iter().map(PlannedChange::outcome).collect();
         }
         changes.iter().for_each(warn_if_ineffective);
+        let resources = changes.iter().map(|change| change.resource.clone()).collect();
         match self.metadata.change_configs(changes) {
-            Ok(()) => self.apply_image(),
+            Ok(()) => self.apply_configs(&resources),
             Err(error) => {
                 let stored = |p: &&mut PlannedChange| p.result.is_ok() && p.log_level.is_none();
                 for change in planned.iter_mut().filter(stored) {
@@ -178,6 +179,25 @@ impl Broker {
             }
         }
         planned.into_iter().map(PlannedChange::outcome).collect()
+    }
+
+    /// Puts changed configs in force. Only a change of the broker's concerns every topic.
+    fn apply_configs(&self, resources: &HashSet<ConfigResource>) {
+        let image = self.metadata.image();
+        let mut topics = Vec::new();
+        for resource in resources {
+            match resource {
+                ConfigResource::Broker(_) | ConfigResource::ClusterDefault => {
+                    return self.apply_image();
+                }
+                ConfigResource::Topic(name) => topics.extend(image.topic(name.as_str()).cloned()),
+                // The group coordinator subscribes to the image itself.
+                ConfigResource::Group(_)
+                | ConfigResource::ClientMetrics(_)
+                | ConfigResource::Other { .. } => {}
+            }
+        }
+        self.apply_topics(&topics);
     }
 }
 

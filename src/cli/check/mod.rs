@@ -93,6 +93,10 @@ impl CheckArguments {
         }
         let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(|e| CommandError::Usage(e.to_string()))?;
+        for warning in loaded.all_warnings() {
+            // Standard output may be JSON; a closed standard error is no reason to fail.
+            let _ = writeln!(std::io::stderr(), "warning: {warning}");
+        }
         Ok(loaded.settings)
     }
 }

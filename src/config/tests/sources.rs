@@ -166,6 +166,8 @@ fn paths_that_nobody_meant_are_refused_by_name() {
             assert_eq!(refused.contains("Windows"), windows.contains(path), "{refused}");
         }
     }
+    let overridden = from(Some(br"log.dirs=C:\kafka"), &[("KAFKA_LOG_DIRS", "/a")]);
+    assert_eq!(directories(overridden), [PathBuf::from("/a")]);
     assert!(from(None, &[("KAFKA_LOG_DIRS", r"/a,D:\b")]).is_err());
     for path in ["\"/data\"", "~/data", "$HOME/data", "/data # here", "/a;/b"] {
         let warnings = from_file(&format!("log.dirs={path}")).unwrap().all_warnings();
