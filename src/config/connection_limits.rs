@@ -41,8 +41,8 @@ fn resolve(
             Some((Ok(address), _, count)) => drop(limits.insert(address.to_canonical(), count)),
             Some((Err(_), host, count)) if is_host_name(host) => names.push((host, count)),
             _ => unusable(format!(
-                "`{}` is not a pair of an IP address or host name and a count, such as \
-                 10.0.0.1:100",
+                "`{}` is no pair of an IP address and a count, such as 10.0.0.1:100; a host name \
+                 may replace the address",
                 entry.escape_debug()
             ))?,
         }

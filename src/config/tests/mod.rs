@@ -488,8 +488,8 @@ fn only_what_kafka_can_change_while_it_runs_can_be_changed() {
     let error = per_ip("10.0.0.1").unwrap_err();
     assert_eq!(
         error,
-        "Invalid value for configuration max.connections.per.ip.overrides: `10.0.0.1` is not a pair of an IP address or \
-         host name and a count, such as 10.0.0.1:100"
+        "Invalid value for configuration max.connections.per.ip.overrides: `10.0.0.1` is no pair of an IP address and \
+         a count, such as 10.0.0.1:100; a host name may replace the address"
     );
     assert!(verdict(BrokerScope::All, &[("message.max.bytes", "-1")]).is_err());
 }
