@@ -12,6 +12,7 @@ use crate::storage::{FoundDirectory, OpenDirectoryError};
 /// What takes a directory offline; the rest are mistakes of an operator, who must hear of them before anything is written.
 pub(super) fn is_failure_of_disk(error: &OpenDirectoryError) -> bool {
     match error {
+        _ if error.is_out_of_descriptors() => false,
         OpenDirectoryError::Io { .. } | OpenDirectoryError::Damaged { .. } => true,
         OpenDirectoryError::Lock { source, .. } => matches!(source, LockError::Io { .. }),
         OpenDirectoryError::OtherNode { .. }

@@ -17,7 +17,7 @@ use super::found_entries::{add_absent, discard_inherited, discard_orphans};
 use super::moves::Move;
 use super::open::OpenBroker;
 use super::registry::{FailedDirectory, Placement, topic_id_in};
-use crate::env::{Env, is_out_of_descriptors};
+use crate::env::Env;
 use crate::metadata::{DirectoryAssignment, Image};
 use crate::storage::{LastStop, LogDirectory, OpenDirectoryError, deleted_name, stray_name};
 use crate::types::{BrokerId, TopicPartition};
@@ -78,7 +78,7 @@ pub(super) fn start_directories(
                 }));
                 directories.push(directory);
             }
-            Err(error) if path != args.metadata.directory() && !is_temporary(&error) => {
+            Err(error) if path != args.metadata.directory() && !error.is_out_of_descriptors() => {
                 failed.push(FailedDirectory::of(path, &error));
                 failures.start_failed(failed.last().expect("just pushed"));
             }
@@ -90,11 +90,6 @@ pub(super) fn start_directories(
     let absent = add_absent(&directories, &mut found, image, node);
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
     Ok(FoundPartitions { placement: Placement::new(directories, failed, found), moves, absent })
-}
-
-/// A lack of descriptors ends the start instead of leaving a sound directory offline for good.
-fn is_temporary(error: &OpenDirectoryError) -> bool {
-    matches!(error, OpenDirectoryError::Io { source, .. } if is_out_of_descriptors(source))
 }
 
 /// Adds the partitions of one directory.

@@ -10,7 +10,7 @@ use super::checkpoint_file::{self, OffsetCheckpoint};
 use super::clean_shutdown::CleanShutdown;
 use super::directory_name::DirectoryName;
 use super::found_directory::{FoundDirectory, Identity, Origin};
-use crate::env::{Env, FileLock, FileSystem, LockError, write_atomically};
+use crate::env::{Env, FileLock, FileSystem, LockError, is_out_of_descriptors, write_atomically};
 use crate::types::{BrokerId, DirectoryId, TopicPartition};
 
 /// Held while a directory is open, and removed by a clean stop.
@@ -135,6 +135,19 @@ pub enum OpenDirectoryError {
         /// One of them.
         partition: String,
     },
+}
+
+impl OpenDirectoryError {
+    /// True if the process had no descriptor left. That ends the start: the directory is sound, and
+    /// would otherwise stay offline until the next one.
+    pub(crate) fn is_out_of_descriptors(&self) -> bool {
+        match self {
+            Self::Io { source, .. } | Self::Lock { source: LockError::Io { source, .. }, .. } => {
+                is_out_of_descriptors(source)
+            }
+            _ => false,
+        }
+    }
 }
 
 /// A log directory that this process owns.

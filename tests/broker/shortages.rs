@@ -1,13 +1,17 @@
 //! A lack of descriptors passes, wherever it strikes.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use highwater::broker::{Acks, FetchError, ProduceError};
+use highwater::env::ManualClock;
 use highwater::observe::Phase;
-use highwater::types::{Offset, Outcome, TransactionVersion};
+use highwater::types::{Offset, Outcome, Timestamp, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{Node, now};
+use crate::support::data_directories::DataDirectories;
+use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
 use crate::support::transactions::Producer;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +81,7 @@ async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
     let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
     // Both attempts before the verification fail; a third one, by the append, would succeed.
     for is_lacking in [true, true, false] {
-        let faults = std::sync::Arc::clone(&node.faults);
+        let faults = Arc::clone(&node.faults);
         let set = move || faults.no_descriptor_for_directory_sync.store(is_lacking, SeqCst);
         node.faults.before_directory_sync("t-0.", set);
     }
@@ -86,4 +90,29 @@ async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
     producer.send(&life).await.unwrap();
     producer.end(&life, Outcome::Commit).await;
     life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_that_finds_no_descriptor_is_refused_or_leaves_no_log_directory_offline() {
+    let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(Timestamp::new(now()))));
+    let node = Node { directories: DataDirectories::several(2), ..Node::on(&disk, &clock) };
+    node.start().stop().await;
+    for after in 0.. {
+        disk.break_at(Some(Fault {
+            what: Touch::Open,
+            after,
+            lasting: false,
+            errno: libc::EMFILE,
+        }));
+        let started = node.begin();
+        let was_hit = disk.count(Touch::Open) > after;
+        disk.break_at(None);
+        if let Ok(life) = started {
+            assert_eq!(life.broker.partitions.placement().offline_count(), 0, "at file {after}");
+            life.stop().await;
+        }
+        if !was_hit {
+            return assert!(after > 10, "{after}");
+        }
+    }
 }
