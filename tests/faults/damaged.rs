@@ -296,12 +296,6 @@ impl Case<'_> {
         is_log && self.damage == Damage::FlippedBit
     }
 
-    /// Nobody can tell an index of aborted transactions that was emptied from one that has always been empty.
-    fn is_beyond_telling(&self) -> bool {
-        let is_index = self.file.extension().is_some_and(|extension| extension == "txnindex");
-        is_index && self.damage == Damage::Empty
-    }
-
     /// Is the file one of this topic's?
     fn is_in(&self, topic: &str) -> bool {
         self.place == if topic == "t" { Place::Partition } else { Place::Other }
@@ -318,7 +312,7 @@ impl Case<'_> {
         self.compare(whole, &served);
         let said = lines::about(self.root);
         let is_told = served == *whole || self.is_named(&said);
-        let is_told = is_told || self.is_seen_by_consumers() || self.is_beyond_telling();
+        let is_told = is_told || self.is_seen_by_consumers();
         self.must(is_told, format!("nothing is said of it: {said}"));
         tokio::time::timeout(HANGS, self.go_on(&life)).await.expect("it answers");
         tokio::time::timeout(HANGS, life.stop()).await.expect("it stops");
@@ -345,8 +339,7 @@ impl Case<'_> {
             self.must(found.records.iter().all(is_right), format!("{topic} is wrong: {found:?}"));
             let is_there = |first: &&i64| found.records.contains_key(first);
             let lost = expected.aborted.difference(&found.aborted).find(is_there);
-            let is_told = lost.is_none() || self.is_beyond_telling();
-            self.must(is_told, format!("aborted records are taken for others: {found:?}"));
+            self.must(lost.is_none(), format!("aborted records are taken for others: {found:?}"));
         }
         let is_excused = is_metadata || self.place == Place::Offsets;
         let is_committed = served.committed == whole.committed;

@@ -21,6 +21,7 @@ mod configs;
 mod connections;
 mod consumer;
 mod consumer_groups;
+mod damaged_logs;
 #[path = "../support/data_directories.rs"]
 #[allow(dead_code, reason = "each test uses a part of it")]
 mod data_directories;

@@ -1,0 +1,89 @@
+//! What clients and probes are told of damaged files, and of batches beyond a limit of ours.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::PathBuf;
+
+use highwater::config::Codec;
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
+use highwater::log::compress::Compression;
+use highwater::types::Timestamp;
+use kafka_protocol::messages::FetchResponse;
+
+use crate::broker::TestBroker;
+use crate::calls::{FETCH, Session};
+use crate::fetch::{asked, request};
+use crate::records::batch;
+
+const CORRUPT_MESSAGE: i16 = 2;
+const MESSAGE_TOO_LARGE: i16 = 10;
+
+/// A broker with three records in `t-0`, two of them in its first segment; and that segment's file
+/// of this kind.
+async fn with_a_sealed_segment(kind: &str) -> (Session, PathBuf) {
+    let broker = TestBroker::start_set(&[("highwater.http.listen", "127.0.0.1:0")]).await;
+    let mut session = Session::with(broker).await;
+    session.create("t", 1, &[("segment.bytes", "1048576")]).await;
+    for _ in 0..3 {
+        assert_eq!(session.produce("t", 0, batch(&[&vec![0; 400_000]])).await.error_code, 0);
+    }
+    let directory = &session.broker.running.broker().settings.log_dirs[0];
+    let file = directory.join(format!("t-0/00000000000000000000.{kind}"));
+    (session, file)
+}
+
+async fn fetch_error(session: &mut Session, offset: i64) -> i16 {
+    let response: FetchResponse =
+        session.call(FETCH, 12, &request("t", vec![asked(0, offset)])).await;
+    response.responses[0].partitions[0].error_code
+}
+
+fn readyz(session: &Session) -> String {
+    let mut stream = TcpStream::connect(session.broker.running.http_address().unwrap()).unwrap();
+    stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flipped_base_offset_is_a_corrupt_message_and_is_listed_by_readyz() {
+    let (mut session, file) = with_a_sealed_segment("log").await;
+    let original = std::fs::read(&file).unwrap();
+    let mut flipped = original.clone();
+    flipped[5] ^= 1;
+    std::fs::write(&file, flipped).unwrap();
+    assert_eq!(fetch_error(&mut session, 0).await, CORRUPT_MESSAGE);
+    assert_eq!(fetch_error(&mut session, 1).await, 0);
+    assert!(readyz(&session).contains("t-0/00000000000000000000.log: corrupt batch at position 0"));
+    std::fs::write(&file, original).unwrap();
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_the_stop() {
+    let (mut session, file) = with_a_sealed_segment("index").await;
+    std::fs::write(&file, [0, 0, 0, 1, 0, 0, 0, 9]).unwrap();
+    assert_eq!(fetch_error(&mut session, 1).await, 0);
+    let ready = readyz(&session);
+    assert!(
+        ready.contains(" 200 ") && ready.contains("t-0/00000000000000000000.index: "),
+        "{ready}"
+    );
+    // Checks every index against its log.
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_too_large_to_recompress_is_told_which_limit_it_exceeds() {
+    let broker = TestBroker::start_set(&[("highwater.memory.bytes", "16MiB")]).await;
+    let mut session = Session::with(broker).await;
+    session.create("t", 1, &[("compression.type", "lz4")]).await;
+    let compression = Compression::default_of(Codec::Zstd);
+    let mut builder = BatchBuilder::new(BatchTemplate { compression, ..BatchTemplate::default() });
+    builder.append(Timestamp::new(1), None, Some(&vec![0; 5 << 20]));
+    let refused = session.produce("t", 0, builder.build().unwrap().into()).await;
+    assert_eq!(refused.error_code, MESSAGE_TOO_LARGE);
+    assert!(refused.error_message.is_some_and(|text| text.contains("highwater.memory.bytes")));
+    session.broker.stop().await;
+}
