@@ -8,9 +8,8 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use clap::Parser;
 use highwater::app::{self, Running, StartArgs};
-use highwater::cli::{self, Arguments, BrokerArguments};
+use highwater::cli::{AnyCommand, BrokerArguments, CommandLine};
 use highwater::config::{BrokerSettings, Durability, Loaded};
 use highwater::env::{self, Env};
 use highwater::observe::{self, Logging};
@@ -38,7 +37,7 @@ const BLOCKING_IDLE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let env = Env::system();
-    let arguments = Arguments::parse();
+    let arguments = CommandLine::parse();
     let ended = match arguments.command {
         Some(command) => run_command(command),
         None => run_broker(&env, &arguments.broker).or_else(|failure| {
@@ -68,9 +67,9 @@ impl Failure {
     }
 }
 
-fn run_command(command: cli::Command) -> Result<ExitCode, Failure> {
+fn run_command(command: AnyCommand) -> Result<ExitCode, Failure> {
     let mut out = io::BufWriter::new(io::stdout().lock());
-    let ran = cli::run(command, &mut out).and_then(|()| Ok(out.flush()?));
+    let ran = command.run(&mut out).and_then(|()| Ok(out.flush()?));
     match ran {
         Err(error) if error.exit_code() != 0 => Err(Failure::new(error.exit_code(), error)),
         Ok(()) | Err(_) => Ok(ExitCode::SUCCESS),

@@ -23,12 +23,13 @@ use super::stale_entries::StaleEntries;
 use super::sync::SyncQueues;
 use crate::config::{Durability, TopicSettings};
 use crate::env::{Env, Shutdown, descriptor_limit, is_no_room};
-use crate::log::{LogStartCheckpoint, StartMode};
+use crate::log::{Evidence, LogStartCheckpoint, StartMode};
 use crate::metadata::MetadataStore;
 use crate::observe::{Health, Metrics};
 use crate::storage::manifest::Manifest;
 use crate::storage::{
     Checkpoint, CleanShutdown, LastStop, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
+    boot_mark,
 };
 use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
 
@@ -50,6 +51,8 @@ pub struct DataDirectory {
     path: PathBuf,
     id: DirectoryId,
     last_stop: LastStop,
+    /// The previous run ended without a reboot or a failed sync.
+    cache_survived: bool,
     /// As found at the start; what was not opened in this life is written back unchanged.
     recovery_points: OffsetCheckpoint,
     log_starts: OffsetCheckpoint,
@@ -172,6 +175,7 @@ impl DataDirectory {
             env: env.clone(),
             id: directory.directory_id(),
             last_stop: directory.last_stop(),
+            cache_survived: boot_mark::is_current(env.files.as_ref(), &path),
             recovery_points: recovery_points.unwrap_or_default(),
             log_start_checkpoint: match log_starts {
                 Some(_) => LogStartCheckpoint::Read,
@@ -195,6 +199,9 @@ impl DataDirectory {
             stalled_until_ms: AtomicU64::new(0),
             room: Room::default(),
         });
+        if !directory.needs_recovery() {
+            directory.mark_recovered();
+        }
         if some_are_lost {
             // They are written also where nothing happens.
             directory.mark_changed();
@@ -240,6 +247,22 @@ impl DataDirectory {
             StartMode::Unclean { recovery_point }
         } else {
             StartMode::Clean
+        }
+    }
+
+    /// What tells damage in the log of `partition` from a torn tail.
+    pub(super) fn evidence(&self, partition: &TopicPartition) -> Evidence {
+        let synced_to =
+            self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
+        Evidence { synced_to, cache_survived: self.cache_survived }
+    }
+
+    /// No log awaits recovery, so none has a hole that a power cut has left.
+    pub(super) fn mark_recovered(&self) {
+        boot_mark::set(self.env.files.as_ref(), &self.path);
+        // It may have failed meanwhile.
+        if self.is_offline() {
+            boot_mark::clear(self.env.files.as_ref(), &self.path);
         }
     }
 
@@ -338,6 +361,7 @@ impl DataDirectory {
     pub fn fail(&self, reason: &str) {
         if self.offline.set(reason.to_owned()).is_ok() {
             tracing::error!(directory = %self.path.display(), reason, "log directory goes offline");
+            boot_mark::clear(self.env.files.as_ref(), &self.path);
             self.failures.one_failed(self, reason);
         }
     }

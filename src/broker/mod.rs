@@ -77,11 +77,10 @@ pub use self::open::OpenBroker;
 pub use self::partition::{Ends, Partition, PartitionAppendError};
 pub use self::produce::{Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced};
 use self::producer_ids::ProducerIds;
-#[allow(unused_imports, reason = "for `highwater repair`")]
-pub(crate) use self::registry::MissingLog;
 pub use self::registry::{
     ClosedPartition, FailedDirectory, Lookup, OpenPartitionError, PartitionRegistry,
 };
+pub(crate) use self::registry::{MissingLog, StoredLog};
 use self::stalls::Stalls;
 pub use self::step::{BoxFuture, Step, off_thread};
 use self::transactions::Errands;
@@ -145,7 +144,7 @@ pub struct Broker {
     /// Number of the pass over idle producers that is planned.
     last_expiry: AtomicU64,
     is_evicting_caches: AtomicBool,
-    shutdown: Shutdown,
+    pub(crate) shutdown: Shutdown,
     /// Held while jobs of the agenda run.
     housekeeping: Mutex<()>,
 }

@@ -37,7 +37,7 @@ impl Recovering {
     pub(super) fn start(broker: &Broker, directory: &Arc<DataDirectory>, threads: usize) {
         let left = broker.partitions.unopened(directory);
         if left.is_empty() {
-            return;
+            return directory.mark_recovered();
         }
         let clock = Arc::clone(&broker.env.clock);
         let recovering = Arc::new(Self {
@@ -100,6 +100,9 @@ impl Recovering {
             tracing::info!(%directory, percent, done, of = self.total, seconds, "recovering");
         } else {
             tracing::info!(%directory, partitions = done, failed, seconds, "recovered");
+            if failed == 0 {
+                self.directory.mark_recovered();
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ mod open;
 mod orphaned;
 mod placement;
 mod remove;
+mod stored;
 mod together;
 mod unwritten;
 
@@ -25,6 +26,7 @@ use self::open::Refusal;
 use self::orphaned::OrphanedTransactions;
 pub use self::placement::{FailedDirectory, Placement};
 pub(super) use self::remove::remove_deleted_directory;
+pub(crate) use self::stored::StoredLog;
 pub use self::unwritten::Readable;
 use super::agenda::Agenda;
 use super::data_directory::DataDirectory;

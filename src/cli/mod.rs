@@ -6,6 +6,7 @@
 mod arguments;
 mod backup;
 mod check;
+mod command_line;
 mod config;
 mod consume;
 mod dirs;
@@ -18,8 +19,10 @@ mod partitioner;
 mod position;
 mod produce;
 mod progress;
+mod repair;
 mod session;
 mod spoken;
+mod stopped_node;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -32,6 +35,8 @@ use std::io::{self, Write};
 use clap::{Parser, Subcommand};
 
 pub use arguments::{BrokerArguments, SourcesError};
+#[doc(hidden)]
+pub use command_line::{AnyCommand, CommandLine};
 
 /// A Kafka-compatible broker in one binary.
 ///
@@ -59,6 +64,7 @@ Examples:
   highwater dirs move orders --to /disk2/data        partitions to another log directory
   highwater txn find-hanging                         transactions that hold consumers up for ever
   highwater dump --verify /data                      are the files what was once written to them?
+  highwater repair /data                             damaged logs of a stopped node, and the ways to repair them
   highwater backup all.tar.zst --data-dir /data      everything in one archive, while the broker runs")]
 pub struct Arguments {
     /// What to do instead of running a broker.

@@ -118,6 +118,11 @@ pub trait FileSystem: Send + Sync + Debug {
     /// Room on the volume of `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;
 
+    /// Identifies this boot of the machine, and with it the page cache; `None` where unknown.
+    fn boot_id(&self) -> Option<String> {
+        None
+    }
+
     /// The whole content of a file, `None` if there is none.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         match self.open(path, OpenMode::ReadOnly) {

@@ -46,6 +46,8 @@ pub struct Overlay {
     below: Arc<dyn FileSystem>,
     nodes: Mutex<BTreeMap<PathBuf, Node>>,
     room: Arc<Room>,
+    /// The caller holds the locks of the directories below.
+    is_locked: bool,
 }
 
 /// What stands at a path instead of what lies below.
@@ -72,7 +74,12 @@ impl Room {
 impl Overlay {
     /// Nothing of what is done to it reaches `below`.
     pub fn new(below: Arc<dyn FileSystem>) -> Self {
-        Self { below, nodes: Mutex::new(BTreeMap::new()), room: Arc::default() }
+        Self { below, nodes: Mutex::new(BTreeMap::new()), room: Arc::default(), is_locked: false }
+    }
+
+    /// As [`Overlay::new`] over directories whose locks the caller holds.
+    pub(crate) fn of_locked(below: Arc<dyn FileSystem>) -> Self {
+        Self { is_locked: true, ..Self::new(below) }
     }
 
     /// What differs from the file system below, by path.
@@ -147,7 +154,12 @@ impl Overlay {
     /// Everything at and below `path` is gone.
     fn forget(&self, path: &Path, to: Option<&Path>) {
         let mut nodes = self.nodes.lock();
-        nodes.retain(|other, _| !other.starts_with(path));
+        let from_here = nodes.range(path.to_owned()..).map(|(other, _)| other);
+        let inside: Vec<_> =
+            from_here.take_while(|other| other.starts_with(path)).cloned().collect();
+        for other in inside {
+            nodes.remove(&other);
+        }
         nodes.insert(path.to_owned(), Node::Gone(to.map(Path::to_path_buf)));
     }
 }
@@ -221,7 +233,9 @@ impl FileSystem for Overlay {
         };
         let untouched = |entry: &DirEntry| !nodes.contains_key(&path.join(&entry.name));
         let mut entries: Vec<DirEntry> = below.into_iter().filter(untouched).collect();
-        for (child, node) in nodes.iter().filter(|(child, _)| child.parent() == Some(path)) {
+        let inside =
+            nodes.range(path.to_owned()..).take_while(|(child, _)| child.starts_with(path));
+        for (child, node) in inside.filter(|(child, _)| child.parent() == Some(path)) {
             let kind = match node {
                 Node::Directory => EntryKind::Directory,
                 Node::File(_) => EntryKind::File,
@@ -247,17 +261,21 @@ impl FileSystem for Overlay {
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError> {
-        self.below.probe_lock(path)?;
+        self.probe_lock(path)?;
         Ok(Box::new(NoLock))
     }
 
     fn probe_lock(&self, path: &Path) -> Result<(), LockError> {
-        self.below.probe_lock(path)
+        if self.is_locked { Ok(()) } else { self.below.probe_lock(path) }
     }
 
     fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         let is_replaced = self.nodes.lock().contains_key(path);
         if is_replaced { Ok(None) } else { self.below.link_target(path) }
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        self.below.boot_id()
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
@@ -461,6 +479,10 @@ impl File for Handle {
 
     fn sync(&self) -> io::Result<()> {
         Ok(())
+    }
+
+    fn drop_cache(&self) -> io::Result<()> {
+        self.below.as_ref().map_or(Ok(()), |below| below.drop_cache())
     }
 
     fn set_modified(&self, to: Timestamp) -> io::Result<()> {

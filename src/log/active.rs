@@ -184,7 +184,7 @@ impl ActiveSegment {
 
     /// Positions and offsets of index entries have 31 bits.
     pub(super) fn can_index(&self, incoming: &Incoming) -> bool {
-        let reach = incoming.last_offset.get() - self.segment.base.get();
+        let reach = incoming.last_offset.get().saturating_sub(self.segment.base.get());
         self.position + incoming.size <= i32::MAX as u64 && reach <= i64::from(i32::MAX)
     }
 
@@ -248,6 +248,14 @@ impl ActiveSegment {
             self.reserved_to = self.position;
         }
         Ok(())
+    }
+
+    /// Gives back what an earlier run has reserved, of which the file's length does not tell.
+    pub(super) fn release_earlier_reserve(&self) -> io::Result<()> {
+        if self.position < RESERVE_BYTES_MIN {
+            return Ok(());
+        }
+        self.segment.files.open(FileKind::Log)?.set_len(self.position)
     }
 
     /// Cuts off what a failed write may have left behind the last whole batch.
@@ -392,19 +400,48 @@ impl ActiveSegment {
     pub(super) fn finish(&mut self) -> io::Result<Vec<Arc<dyn File>>> {
         self.push_time_entry();
         self.release_reserve()?;
-        let [offsets, times] = self.save_index()?;
+        let indexes = self.save_index()?;
+        let mut files = self.finish_log()?;
+        files.extend(indexes);
         self.dirty = false;
-        let mut files = vec![Arc::clone(self.log()?), offsets, times];
+        Ok(files)
+    }
+
+    /// The part of [`ActiveSegment::finish`] that needs no disk space. The files to be synced.
+    pub(super) fn finish_log(&mut self) -> io::Result<Vec<Arc<dyn File>>> {
+        self.release_reserve()?;
+        let mut files = vec![Arc::clone(self.log()?)];
         files.extend(self.aborted.take_unsynced().map(|aborted| aborted.file));
         Ok(files)
     }
 
-    /// The segment as it is once nothing is appended any more. Call [`ActiveSegment::finish`] first.
+    /// The index files were removed. All entries must be in memory; they are written again later.
+    pub(super) fn forget_index_files(&mut self) {
+        self.segment.files.close();
+        self.log = None;
+        self.saved = EntryCounts::default();
+        self.dirty = true;
+    }
+
+    /// The segment as it is once nothing is appended any more. Unless [`ActiveSegment::finish`] has
+    /// written them, its index entries stay in memory.
     pub(super) fn sealed(&self) -> Segment {
-        let base = self.segment.base;
-        let index = Arc::new(SegmentIndex::new(base, self.saved));
+        self.sealed_with(match self.dirty {
+            true => Arc::clone(&self.segment.index),
+            false => Arc::new(SegmentIndex::new(self.segment.base, self.saved)),
+        })
+    }
+
+    /// As [`ActiveSegment::sealed`] after the time index was removed.
+    pub(super) fn sealed_without_time_index(&self) -> Segment {
+        let counts = EntryCounts { times: 0, ..self.saved };
+        self.sealed_with(Arc::new(SegmentIndex::new(self.segment.base, counts)))
+    }
+
+    fn sealed_with(&self, index: Arc<SegmentIndex>) -> Segment {
         let files = Arc::clone(&self.segment.files);
-        Segment::sealed(base, files, index, self.position, self.largest).inheriting(&self.segment)
+        Segment::sealed(self.segment.base, files, index, self.position, self.largest)
+            .inheriting(&self.segment)
     }
 }
 

@@ -15,7 +15,7 @@ use super::log::Log;
 use super::marker::read_marker;
 use super::producer_checks::Verdict;
 use super::segment::{Segment, SegmentFiles, SegmentList};
-use crate::env::{FileSystem, OpenMode, is_no_room};
+use crate::env::{File, FileSystem, OpenMode, is_no_room};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// Name of the file that ties a partition's directory to its topic.
@@ -199,6 +199,13 @@ impl Log {
         self.spare_search()?;
         let finished = self.active.finish()?;
         self.snapshot_producers()?;
+        let next = self.create_next_segment(now)?;
+        self.switch_segment(self.active.sealed(), next, finished);
+        Ok(())
+    }
+
+    /// Creates an empty segment at the log end.
+    pub(super) fn create_next_segment(&self, now: Timestamp) -> io::Result<ActiveSegment> {
         let files = Arc::clone(&self.env.files);
         let files = SegmentFiles::new(files, Arc::clone(&self.directory), self.log_end);
         files.report_like(&self.active.segment.files);
@@ -206,21 +213,29 @@ impl Log {
         let next = Arc::new(Segment::new(self.log_end, Arc::new(files), Arc::new(index), 0));
         let state = ActiveState::empty(self.log_end, now);
         let random = self.env.random.next_u64();
-        let mut active = ActiveSegment::new(Arc::clone(&next), state, &self.settings, random);
+        let mut active = ActiveSegment::new(next, state, &self.settings, random);
         active.log()?;
+        Ok(active)
+    }
 
-        let mut sealed = self.segments.sealed.clone();
-        sealed.push(Arc::new(self.active.sealed()));
+    /// Makes `next` the active segment. `finished` are the unsynced files of the one it follows.
+    pub(super) fn switch_segment(
+        &mut self,
+        sealed: Segment,
+        next: ActiveSegment,
+        finished: Vec<Arc<dyn File>>,
+    ) {
+        let mut all_sealed = self.segments.sealed.clone();
+        all_sealed.push(Arc::new(sealed));
         // They stay open in `finished` until they are synced.
         self.active.segment.files.close();
-        self.segments = Arc::new(SegmentList::new(sealed, next));
-        self.active = active;
+        self.segments = Arc::new(SegmentList::new(all_sealed, Arc::clone(&next.segment)));
+        self.active = next;
         self.interim.covered_bytes = 0;
         self.tail.clear();
         self.unsynced.files.extend(finished);
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.publish();
-        Ok(())
     }
 
     /// The one copy of the batch, into the tail, is also what is written from: offset and epoch are set there. Without a

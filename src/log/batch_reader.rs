@@ -3,11 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use super::scan::resync::is_valid_batch;
 use super::scan::{Framing, StoredBatch, frame};
 use crate::env::File;
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
+/// A larger batch is verified in the file before it is buffered: its length may be what is damaged.
+const UNVERIFIED_BYTES_MAX: usize = 16 << 20;
 
 /// Reads batches up to an end; stops at the first that is not whole or cannot be one.
 #[derive(Debug)]
@@ -43,6 +46,11 @@ impl BatchReader {
             match frame(&self.buffer[self.used..]) {
                 Framing::Whole(size) => break size,
                 Framing::Partial(needed) if self.position + needed as u64 <= self.end => {
+                    if needed > UNVERIFIED_BYTES_MAX
+                        && !is_valid_batch(self.file.as_ref(), self.position..self.end)?
+                    {
+                        return Ok(None);
+                    }
                     self.fill(needed)?;
                 }
                 Framing::Partial(_) | Framing::Corrupt(_) => return Ok(None),

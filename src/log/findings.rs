@@ -40,7 +40,7 @@ impl SegmentFiles {
         if self.add_finding(FileKind::Log, problem.to_owned()) {
             tracing::error!(
                 file = %self.path(FileKind::Log).display(), problem,
-                "corrupt batch in a log: reads of its offsets fail; `highwater dump --verify` lists the damage"
+                "corrupt batch in a log: reads of its offsets fail; stop the broker and run `highwater repair`"
             );
         }
     }

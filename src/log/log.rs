@@ -58,6 +58,16 @@ pub struct Log {
     /// Set when a write failed for good; nothing is appended any more.
     pub(super) failure: Option<Failure>,
     pub(super) view: Arc<LogView>,
+    pub(super) first_damaged: Option<Offset>,
+}
+
+/// Syncs a file. If that fails its cached pages are dropped, so that nobody reads from them what
+/// the disk does not have.
+pub(super) fn sync_or_drop_cache(file: &dyn File) -> io::Result<()> {
+    file.sync().inspect_err(|_| {
+        // The next recovery drops them again.
+        let _ = file.drop_cache();
+    })
 }
 
 /// What was written since the last sync.
@@ -127,6 +137,11 @@ impl Log {
         &self.view
     }
 
+    /// The base offset of the first damaged batch that recovery has met and kept.
+    pub(crate) fn first_damaged(&self) -> Option<Offset> {
+        self.first_damaged
+    }
+
     /// Base of the segment that is appended to; it changes when a segment is sealed.
     pub fn active_base(&self) -> Offset {
         self.segments.active.base
@@ -165,7 +180,7 @@ impl Log {
         }
         let Some(work) = self.take_sync_work() else { return Ok(()) };
         work.files.iter().for_each(|file| file.begin_sync());
-        work.files.iter().try_for_each(|file| file.sync())?;
+        work.files.iter().try_for_each(|file| sync_or_drop_cache(file.as_ref()))?;
         work.directories.iter().try_for_each(|path| self.env.files.sync_dir(path))?;
         self.synced(&work);
         Ok(())
@@ -217,7 +232,12 @@ impl Log {
     pub fn first_unstable(&mut self, high_watermark: Offset) -> Option<Offset> {
         let unseen = self.unseen.first(high_watermark);
         let first = self.producers.first_unstable().into_iter().chain(unseen).min();
-        first.map(|first| first.max(self.log_start))
+        first.map(|first| self.within_log(first))
+    }
+
+    /// A transaction may have begun below the log start, and a damaged batch may claim any offset.
+    fn within_log(&self, offset: Offset) -> Offset {
+        offset.max(self.log_start).min(self.log_end)
     }
 
     /// When the producer of the oldest open transaction has last written; `None` without one.
@@ -325,10 +345,19 @@ impl Log {
 
     /// Shows readers the state as it is now. One allocation; everything else in a view is shared.
     pub(super) fn publish(&mut self) {
+        assert!(self.log_start <= self.log_end, "the log start offset is above the log end offset");
+        assert!(
+            self.recovery_point <= self.log_end,
+            "the recovery point is above the log end offset"
+        );
+        assert!(
+            self.active_base() <= self.log_end,
+            "the active segment begins above the log end offset"
+        );
         self.view = Arc::new(LogView {
             log_start: self.log_start,
             log_end: self.log_end,
-            first_open: self.producers.first_unstable().map(|first| first.max(self.log_start)),
+            first_open: self.producers.first_unstable().map(|first| self.within_log(first)),
             segments: Arc::clone(&self.segments),
             active_end: self.active.position,
             active_largest: self.active.largest,

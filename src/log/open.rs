@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::active::{ActiveSegment, ActiveState};
 use super::append::LEADER_EPOCHS;
+use super::damage::{Corruption, Evidence};
 use super::epochs::Epochs;
 use super::format::leader_epochs;
 use super::index::{EntryCounts, SegmentIndex};
@@ -20,7 +21,7 @@ use super::tail_pool::TailPool;
 use super::unseen::Unseen;
 use super::view::LogView;
 use crate::config::TopicSettings;
-use crate::env::{Env, FileSystem};
+use crate::env::{Env, FileSystem, is_no_room};
 use crate::types::{LeaderEpoch, Offset, TopicId};
 
 /// How the last life of the log ended.
@@ -108,6 +109,22 @@ pub enum OpenError {
     },
 }
 
+impl OpenError {
+    fn of(error: io::Error, directory: &Path) -> Self {
+        let directory = directory.to_owned();
+        let error = match error.downcast() {
+            Ok(Corruption { file, reason }) => return Self::Damaged { file, reason },
+            Err(error) => error,
+        };
+        match error.downcast() {
+            // The next attempt reads the disk again and writes everything again.
+            Ok(SyncFailed(source)) if is_no_room(&source) => Self::Io { directory, source },
+            Ok(SyncFailed(source)) => Self::Sync { directory, source },
+            Err(source) => Self::Io { directory, source },
+        }
+    }
+}
+
 impl Log {
     /// Opens the log in a directory, recovering it as `args.start` says. Blocks. A new log gets its directory and an
     /// empty first segment here.
@@ -117,6 +134,15 @@ impl Log {
 
     /// As [`Log::open`]; `progress` hears how far a recovery is.
     pub fn open_watched(args: OpenLog, progress: &dyn RecoveryProgress) -> Result<Self, OpenError> {
+        Self::open_checked(args, Evidence::NONE, progress)
+    }
+
+    /// As [`Log::open_watched`], and also refuses a log that contradicts `evidence`.
+    pub(crate) fn open_checked(
+        args: OpenLog,
+        evidence: Evidence,
+        progress: &dyn RecoveryProgress,
+    ) -> Result<Self, OpenError> {
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
@@ -125,11 +151,8 @@ impl Log {
         let saved_epochs = Arc::new(read_epochs(files, &directory)?);
 
         let listed = (Arc::clone(&directory), names);
-        let mut recovery = Recovery::new(&args, listed, &saved_epochs, progress);
-        let loaded = recovery.run().map_err(|error| match error.downcast() {
-            Ok(SyncFailed(source)) => OpenError::Sync { directory: args.directory.clone(), source },
-            Err(error) => failed(error),
-        })?;
+        let mut recovery = Recovery::new(&args, listed, &saved_epochs, evidence, progress);
+        let loaded = recovery.run().map_err(|error| OpenError::of(error, &args.directory))?;
         let log_end = loaded.log_end;
         let unsynced = recovery.take_unsynced();
         // The epoch that a new log was made with begins where nothing is yet.
@@ -158,8 +181,12 @@ impl Log {
         log.mend_metadata().map_err(|source| OpenError::Io { directory, source })?;
         if rewrite_epochs {
             // Found above the recovery point, which moves on: the next recovery may not look at those batches again.
-            let directory = log.directory.to_path_buf();
-            log.save_epochs().map_err(|source| OpenError::Io { directory, source })?;
+            // On a full disk the next leader epoch or the stop writes them.
+            if let Err(source) = log.save_epochs()
+                && !is_no_room(&source)
+            {
+                return Err(OpenError::Io { directory: log.directory.to_path_buf(), source });
+            }
         }
         if log.has_grown_a_step() {
             // In the place of recovery's own: producers may not have resent their batches before the next crash.
@@ -177,6 +204,8 @@ impl Log {
         unsynced: Unsynced,
     ) -> Self {
         let active = Arc::clone(&loaded.active.segment);
+        let bases = loaded.sealed.iter().chain([&active]).map(|segment| segment.base);
+        assert!(bases.is_sorted_by(|a, b| a < b), "each segment begins behind the one before it");
         let segments = Arc::new(SegmentList::new(loaded.sealed, active));
         let tail = TailWriter::new(args.tail_pool);
         Self {
@@ -213,6 +242,7 @@ impl Log {
             interim: loaded.interim,
             waiting: Vec::new(),
             failure: None,
+            first_damaged: loaded.first_damaged,
         }
     }
 }

@@ -1,34 +1,32 @@
 //! From the files of a partition to the state of its log.
 //!
-//! After a clean stop only the end of the last segment is looked at. Otherwise all that lies above the recovery point is scanned,
-//! from the snapshot in front of it on (`resume`): the log is cut at the first bad batch, indexes, epochs, producer state and the transaction
-//! index are built again. Where Kafka would lose data or mislead readers this is stricter: see `tail_check`; and what is cut
-//! off is first saved (`cut`).
+//! After a clean stop only the end of the last segment is checked (`tail_check`). Otherwise all that
+//! lies above the recovery point is scanned (`rescan`), from the snapshot in front of it on
+//! (`resume`), and indexes, epochs, producer state and the transaction index are rebuilt. A torn
+//! tail is saved and truncated; any other damage removes nothing (`damage`).
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::active::{ActiveSegment, ActiveState, Incoming};
-use super::batch_reader::BatchReader;
-use super::cut::{self, Cut};
+use super::active::{ActiveSegment, ActiveState};
+use super::damage::{Corruption, DamageRules, Evidence};
 use super::epochs::Epochs;
 use super::format::aborted_index::AbortedEntry;
 use super::found::{FoundSegment, find_segments};
 use super::index::EntryCounts;
 use super::interim::Interim;
-use super::log::Unsynced;
+use super::log::{Unsynced, sync_or_drop_cache};
 use super::lost::Stored;
-use super::marker::read_marker;
 use super::open::{OpenLog, StartMode, unborn_segment};
 use super::producers::Producers;
 use super::progress::RecoveryProgress;
-use super::scan::StoredBatch;
-use super::segment::{FileKind, Segment};
+use super::segment::{FileKind, Segment, file_name};
 use super::snapshots::SnapshotFiles;
 use super::tail_check::{TailCheck, check_tail};
 use crate::env::{Env, is_no_room};
+use crate::storage::quarantine;
 use crate::types::Offset;
 
 /// Rebuilt files that are kept open for the sync at the end; with more they are synced on the way.
@@ -40,7 +38,7 @@ const UNSYNCED_FILES_MAX: usize = 16;
 pub(super) struct SyncFailed(pub(super) io::Error);
 
 impl SyncFailed {
-    fn wrap(error: io::Error) -> io::Error {
+    pub(super) fn wrap(error: io::Error) -> io::Error {
         io::Error::other(Self(error))
     }
 }
@@ -56,6 +54,8 @@ pub(super) struct Loaded {
     /// There is a producer snapshot at this offset.
     pub(super) snapshot_at: Option<Offset>,
     pub(super) interim: Interim,
+    /// The base offset of the first damaged batch that was kept.
+    pub(super) first_damaged: Option<Offset>,
 }
 
 /// One opening of one log.
@@ -71,6 +71,12 @@ pub(super) struct Recovery<'a> {
     pub(super) carried: Option<(Offset, Producers)>,
     pub(super) unsynced: Unsynced,
     pub(super) progress: &'a dyn RecoveryProgress,
+    pub(super) rules: DamageRules,
+    /// Of the segment behind the one that is being recovered.
+    pub(super) next_base: Option<Offset>,
+    /// The last segment whose `.log` was synced and then read from the disk.
+    pub(super) read_from_disk: Option<Offset>,
+    pub(super) first_damaged: Option<Offset>,
 }
 
 /// A segment and what lies beside it, as far as it has been gone through.
@@ -94,6 +100,7 @@ impl<'a> Recovery<'a> {
         args: &'a OpenLog,
         (directory, names): (Arc<Path>, BTreeSet<String>),
         epochs: &Epochs,
+        evidence: Evidence,
         progress: &'a dyn RecoveryProgress,
     ) -> Self {
         let snapshots = SnapshotFiles::among(&names, args);
@@ -107,26 +114,31 @@ impl<'a> Recovery<'a> {
             carried: None,
             unsynced: Unsynced::default(),
             progress,
+            rules: DamageRules::new(
+                &args.settings,
+                args.start,
+                evidence,
+                args.log_start,
+                args.cleaned_to,
+            ),
+            next_base: None,
+            read_from_disk: None,
+            first_damaged: None,
         }
     }
 
     /// Does it all. Blocks.
     pub(super) fn run(&mut self) -> io::Result<Loaded> {
+        self.refuse_missing_segment()?;
         let found = find_segments(&self.env.files, &self.directory, &self.names)?;
         let lacks_epochs = self.epochs.entries().is_empty();
         let resumed = self.resume(&found)?;
         let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end);
         let (mut sealed, ended) = self.load(found, resumed)?;
         let mut ended = ended.unwrap_or_else(|| self.empty_at(self.args.log_start));
+        self.refuse_early_end(ended.log_end)?;
         if ended.log_end < self.args.log_start {
-            self.drop_all(&sealed, &ended.active)?;
-            sealed.clear();
-            // What is known of producers ends where the lost records began: their next batches would seem to leave a gap.
-            self.snapshots.remove_all()?;
-            self.carried = None;
-            ended = self.empty_at(self.args.log_start);
-            ended.active.log()?;
-            self.unsynced.directories.push(self.directory.to_path_buf());
+            ended = self.restart_at_log_start(&std::mem::take(&mut sealed), &ended.active)?;
         }
         let first_base = sealed.first().map_or(ended.active.segment.base, |first| first.base);
         let stored = Stored::of(&sealed, &ended.active);
@@ -140,7 +152,55 @@ impl<'a> Recovery<'a> {
         let (snapshot_at, interim) = self.sort_snapshots(bases.collect(), &ended, resumed_at)?;
         ended.active.rest()?;
         let Ended { active, log_end, .. } = ended;
-        Ok(Loaded { sealed, active, log_start, log_end, producers, snapshot_at, interim })
+        let first_damaged = self.first_damaged;
+        Ok(Loaded {
+            sealed,
+            active,
+            log_start,
+            log_end,
+            producers,
+            snapshot_at,
+            interim,
+            first_damaged,
+        })
+    }
+
+    fn refuse_missing_segment(&self) -> io::Result<()> {
+        let files = self.env.files.as_ref();
+        let Some(base) = self.rules.missing_segment(files, &self.directory, &self.names)? else {
+            return Ok(());
+        };
+        let file = self.directory.join(file_name(base, FileKind::Log));
+        Err(Corruption::error(file, "this segment is missing from the middle of the log"))
+    }
+
+    /// Appending would give the offsets of the lost records to others.
+    fn refuse_early_end(&self, log_end: Offset) -> io::Result<()> {
+        if !self.rules.ends_early(log_end) {
+            return Ok(());
+        }
+        let synced_to = self.rules.synced_to();
+        let cause = format!(
+            "records are lost: the log ends at offset {log_end} and was synced up to {synced_to}"
+        );
+        Err(Corruption::error(self.directory.to_path_buf(), &cause))
+    }
+
+    /// Replaces a log that ends below its start offset by an empty one there.
+    fn restart_at_log_start(
+        &mut self,
+        sealed: &[Arc<Segment>],
+        active: &ActiveSegment,
+    ) -> io::Result<Ended> {
+        // What is known of producers ends where the lost records began: their next batches would seem to leave a gap.
+        self.snapshots.remove_all()?;
+        self.carried = None;
+        // First, so that the directory is never without a segment.
+        let mut ended = self.empty_at(self.args.log_start);
+        ended.active.log()?;
+        self.unsynced.directories.push(self.directory.to_path_buf());
+        self.drop_segments(sealed.iter().chain([&active.segment]))?;
+        Ok(ended)
     }
 
     /// Removes the snapshots that nobody needs. Of the others: the one at the end of the log, and those that the stop removes.
@@ -186,6 +246,7 @@ impl<'a> Recovery<'a> {
         let mut rest = found.into_iter().peekable();
         while let Some(segment) = rest.next() {
             let next_base = rest.peek().map(|next| next.segment.base);
+            self.next_base = next_base;
             let is_here =
                 |resumed: &mut Rebuilt| resumed.active.segment.base == segment.segment.base;
             let ended = if let Some(resumed) = resumed.take_if(is_here) {
@@ -206,12 +267,13 @@ impl<'a> Recovery<'a> {
             } else {
                 self.look_at_end(&segment, &sealed)?
             };
-            if ended.was_cut || self.has_lost_its_end(&ended, next_base) {
+            let Some(next_base) = next_base else {
+                self.release_preallocated(&ended.active);
+                return Ok((sealed, Some(ended)));
+            };
+            if !self.continues_at(&ended, next_base)? {
                 let dropped: Vec<_> = rest.map(|dropped| dropped.segment).collect();
                 self.drop_segments(dropped.iter())?;
-                return Ok((sealed, Some(ended)));
-            }
-            if next_base.is_none() {
                 return Ok((sealed, Some(ended)));
             }
             sealed.push(Arc::new(ended.active.sealed()));
@@ -230,7 +292,8 @@ impl<'a> Recovery<'a> {
     }
 
     fn sync_files(&mut self) -> io::Result<()> {
-        self.unsynced.files.drain(..).try_for_each(|file| file.sync()).map_err(SyncFailed::wrap)
+        let mut files = self.unsynced.files.drain(..);
+        files.try_for_each(|file| sync_or_drop_cache(file.as_ref())).map_err(SyncFailed::wrap)
     }
 
     fn tell_what_is_to_be_scanned(&self, found: &[FoundSegment], spared_bytes: u64) {
@@ -260,15 +323,38 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// The last writes to a segment can be lost while those to the next one are not: what follows is then no continuation.
-    /// Compaction leaves such gaps on purpose, and nothing is lost below the recovery point, nor below the end of the last cleaning,
-    /// whose output is on disk before it takes the place of anything.
-    fn has_lost_its_end(&self, ended: &Ended, next_base: Option<Offset>) -> bool {
+    /// False if the next segment is no continuation, because a crash has lost the last writes to
+    /// this one and kept later ones.
+    fn continues_at(&self, ended: &Ended, next_base: Offset) -> io::Result<bool> {
+        let log_end = ended.log_end;
+        if log_end == next_base || (log_end < next_base && !self.has_lost_its_end(ended, next_base))
+        {
+            return Ok(true);
+        }
+        if log_end < next_base && self.rules.may_be_unwritten(log_end) {
+            return Ok(false);
+        }
+        let cause =
+            format!("it ends at offset {log_end}, but the next segment begins at {next_base}");
+        Err(Corruption::error(ended.active.segment.files.path(FileKind::Log), &cause))
+    }
+
+    /// Compaction leaves gaps between segments on purpose. Its output is on disk before it replaces
+    /// anything, and lies below the recovery point or the cleaner's checkpoint.
+    fn has_lost_its_end(&self, ended: &Ended, next_base: Offset) -> bool {
         let StartMode::Unclean { recovery_point } = self.args.start else { return false };
         let may_have_gaps = self.args.settings.cleanup_policy.compact;
-        let safe_to = recovery_point.max(self.args.cleaned_to);
-        let ends_early = next_base.is_some_and(|next| ended.log_end < next && next > safe_to);
-        ends_early && !may_have_gaps
+        ended.was_cut || (!may_have_gaps && next_base > recovery_point.max(self.args.cleaned_to))
+    }
+
+    /// A killed broker leaves the space allocated that it had reserved behind the last batch.
+    fn release_preallocated(&self, active: &ActiveSegment) {
+        if self.args.start != StartMode::Clean
+            && let Err(error) = active.release_earlier_reserve()
+        {
+            let directory = self.directory.display();
+            tracing::warn!(%directory, %error, "releasing preallocated space failed; it stays allocated");
+        }
     }
 
     fn empty_at(&self, base: Offset) -> Ended {
@@ -278,18 +364,24 @@ impl<'a> Recovery<'a> {
 
     /// The last segment after a clean stop.
     fn look_at_end(&mut self, found: &FoundSegment, sealed: &[Arc<Segment>]) -> io::Result<Ended> {
-        let TailCheck { end, log_end, largest, last_time_entry } = match check_tail(found)? {
+        let checked = check_tail(found)?.and_then(|check| {
+            let synced_to = self.rules.synced_to();
+            if check.end < found.len {
+                Err("it does not end with a whole batch")
+            } else if synced_to > Offset::ZERO && check.log_end != synced_to {
+                Err("it does not end at the recovery point")
+            } else {
+                Ok(check)
+            }
+        });
+        let TailCheck { end, log_end, largest, last_time_entry } = match checked {
             Ok(check) => check,
             Err(reason) => {
                 let base = found.segment.base;
-                tracing::warn!(directory = %self.directory.display(), %base, reason, "the segment is rebuilt");
+                tracing::warn!(directory = %self.directory.display(), %base, reason, "scanning the last segment");
                 return self.rebuild(found, sealed);
             }
         };
-        let was_cut = end < found.len;
-        if was_cut {
-            self.cut(&found.segment, end, found.len, "it does not end with a whole batch")?;
-        }
         found.trust_up_to(log_end);
         let state = ActiveState {
             position: end,
@@ -299,7 +391,8 @@ impl<'a> Recovery<'a> {
             created: true,
             begun: self.env.clock.wall(),
         };
-        Ok(Ended { active: self.activate(Arc::clone(&found.segment), state), log_end, was_cut })
+        let active = self.activate(Arc::clone(&found.segment), state);
+        Ok(Ended { active, log_end, was_cut: false })
     }
 
     pub(super) fn activate(&self, segment: Arc<Segment>, state: ActiveState) -> ActiveSegment {
@@ -327,12 +420,16 @@ impl<'a> Recovery<'a> {
     /// Writes all that lies beside a segment that was found with `len` bytes and scanned from its start.
     fn write_anew(&mut self, mut rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
         // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
-        if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
-            self.write_beside_in_order(&mut rebuilt)?;
+        let written = if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
+            self.write_beside_in_order(&mut rebuilt)
         } else {
-            self.write_aborted(&rebuilt)?;
+            self.write_aborted(&rebuilt)
+        };
+        match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
+            Err(error) if is_no_room(&error) => self.keep_in_memory(&mut rebuilt, &error)?,
+            written => written?,
         }
-        self.finish(rebuilt, len)
+        Ok(self.finish(rebuilt, len))
     }
 
     /// Scans a segment from where `resume` has left it.
@@ -344,71 +441,38 @@ impl<'a> Recovery<'a> {
     ) -> io::Result<Ended> {
         let resumed_at = rebuilt.log_end;
         self.scan_rest(&mut rebuilt, found.len)?;
-        if found.has_transaction_index {
-            self.write_aborted(&rebuilt)?;
-            rebuilt.active.segment.set_unverified(resumed_at);
-        } else if rebuilt.aborted.is_empty() {
-            rebuilt.active.segment.set_unindexed(resumed_at);
-        } else {
-            // The index is lost indeed, and may have had entries for what was not scanned.
-            let len = rebuilt.active.position;
-            let whole = self.rebuild(&FoundSegment { len, ..found.clone() }, before)?;
-            return Ok(Ended { was_cut: whole.was_cut || len < found.len, ..whole });
-        }
-        self.finish(rebuilt, found.len)
-    }
-
-    /// Scans what is left of a segment of `len` bytes, and cuts it at the first bad batch.
-    fn scan_rest(&mut self, so_far: &mut Rebuilt, len: u64) -> io::Result<()> {
-        let Rebuilt { active, log_end, producers, aborted } = so_far;
-        let segment = Arc::clone(&active.segment);
-        let mut reader = BatchReader::new(segment.files.open(FileKind::Log)?, active.position, len);
-        let mut reason = "it does not end with a whole batch".to_owned();
-        while let Some((position, batch)) = reader.next()? {
-            match check_batch(&batch, position, segment.base, *log_end) {
-                Ok(()) => {}
-                Err(Misfit::Bad(bad)) => {
-                    reason = bad;
-                    break;
-                }
-                Err(Misfit::OffsetOverflow(overflow)) => {
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, overflow));
-                }
+        // A lost transaction index may have had entries for what was not scanned.
+        if found.has_transaction_index || rebuilt.aborted.is_empty() {
+            let written = if found.has_transaction_index {
+                self.write_aborted(&rebuilt)
+                    .inspect(|()| rebuilt.active.segment.set_unverified(resumed_at))
+            } else {
+                rebuilt.active.segment.set_unindexed(resumed_at);
+                Ok(())
+            };
+            match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
+                // Only a scan of the whole segment gives indexes that need no file.
+                Err(error) if is_no_room(&error) => {}
+                written => return written.map(|()| self.finish(rebuilt, found.len)),
             }
-            *log_end = batch.last_offset().plus(1);
-            aborted.extend(self.take_in(&batch, producers));
-            active.written(&to_incoming(&batch), &self.args.settings);
-            self.progress.scanned(batch.bytes().len() as u64);
         }
-        if active.position < len {
-            self.cut(&segment, active.position, len, &reason)?;
-        }
-        Ok(())
+        let len = rebuilt.active.position;
+        let whole = self.rebuild(&FoundSegment { len, ..found.clone() }, before)?;
+        Ok(Ended { was_cut: whole.was_cut || len < found.len, ..whole })
     }
 
-    /// Writes what else lies beside a scanned segment, which was found with `len` bytes.
-    fn finish(&mut self, rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
-        let Rebuilt { mut active, log_end, producers, .. } = rebuilt;
-        let was_cut = active.position < len;
-        self.unsynced.files.extend(active.finish()?);
+    fn write_indexes_and_snapshot(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
+        self.unsynced.files.extend(rebuilt.active.finish()?);
+        self.snapshots.write(rebuilt.log_end, &rebuilt.producers, &mut self.unsynced)
+    }
+
+    /// Ends the recovery of a scanned segment, which was found with `len` bytes.
+    fn finish(&mut self, rebuilt: Rebuilt, len: u64) -> Ended {
+        let Rebuilt { active, log_end, producers, .. } = rebuilt;
         self.unsynced.directories.push(self.directory.to_path_buf());
-        self.snapshots.write(log_end, &producers, &mut self.unsynced)?;
         self.carried = Some((log_end, producers));
         self.progress.segment_done();
-        Ok(Ended { active, log_end, was_cut })
-    }
-
-    /// Leader epoch and producer state of one good batch.
-    fn take_in(
-        &mut self,
-        batch: &StoredBatch<'_>,
-        producers: &mut Producers,
-    ) -> Option<AbortedEntry> {
-        let header = batch.header()?;
-        if self.epochs.is_newer(header.partition_leader_epoch) {
-            self.epochs = self.epochs.with(header.partition_leader_epoch, header.base_offset);
-        }
-        producers.apply(&header, read_marker(&header, batch.bytes()))?.aborted()
+        Ended { was_cut: active.position < len, active, log_end }
     }
 
     /// Time and transaction index of a segment that the next recovery may trust. Until both are on disk it has no offset index, which
@@ -440,92 +504,21 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    fn cut(&mut self, segment: &Segment, at: u64, len: u64, reason: &str) -> io::Result<()> {
-        let cut = Cut { directory: &self.directory, base: segment.base, at, len };
-        tracing::warn!(
-            directory = %self.directory.display(), base = %segment.base, position = at, bytes = len - at, reason,
-            "the log is cut"
-        );
-        let log = segment.files.open(FileKind::Log)?;
-        match cut::save(self.env.files.as_ref(), log.as_ref(), &cut) {
-            // Without room for a copy the log is cut all the same: nobody can read what goes.
-            Err(error) if is_no_room(&error) => {
-                tracing::warn!(%error, "no room to save what is cut off");
-            }
-            other => other?,
-        }
-        log.set_len(at)?;
-        self.unsynced.files.push(log);
-        Ok(())
-    }
-
-    fn drop_all(&mut self, sealed: &[Arc<Segment>], active: &ActiveSegment) -> io::Result<()> {
-        self.drop_segments(sealed.iter().chain([&active.segment]))
-    }
-
-    /// Segments behind a cut: their batches are moved out of Kafka's sight, everything else of them is removed.
+    /// Moves the batches of these segments out of the log and removes their indexes. The newest
+    /// goes first, and its `.log` last, so that a crash leaves nothing that looks like a lost segment.
     fn drop_segments<'s>(
         &mut self,
-        dropped: impl Iterator<Item = &'s Arc<Segment>>,
+        dropped: impl DoubleEndedIterator<Item = &'s Arc<Segment>>,
     ) -> io::Result<()> {
-        for segment in dropped {
+        for segment in dropped.rev() {
             tracing::warn!(directory = %self.directory.display(), base = %segment.base, "the segment is dropped");
-            cut::move_away(self.env.files.as_ref(), segment, &self.directory)?;
             for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
                 self.env.files.remove_if_there(&segment.files.path(kind))?;
             }
+            quarantine::move_away(self.env.files.as_ref(), &segment.files.path(FileKind::Log))?;
             segment.files.close();
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
         Ok(())
     }
-}
-
-fn to_incoming(batch: &StoredBatch<'_>) -> Incoming {
-    Incoming {
-        size: batch.bytes().len() as u64,
-        last_offset: batch.last_offset(),
-        max_timestamp: batch.max_timestamp(),
-    }
-}
-
-/// Why a batch cannot be part of the segment.
-enum Misfit {
-    /// The log ends here: what follows was never written whole.
-    Bad(String),
-    /// The data is good, and the segment must not be cut for it.
-    OffsetOverflow(OffsetOverflow),
-}
-
-/// A whole batch whose offsets no index of its segment can name. The cleaner of Kafka before 2.0 made such segments (KAFKA-6264).
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the segment {base} holds the offset {last}, which its indexes cannot name: a cleaner before Kafka 2.0 put too much into one \
-     segment. Start Apache Kafka once on this directory: it splits such segments when it recovers them"
-)]
-struct OffsetOverflow {
-    base: Offset,
-    last: Offset,
-}
-
-/// Checksum, that offsets rise, and that offsets and positions fit index entries.
-fn check_batch(
-    batch: &StoredBatch<'_>,
-    position: u64,
-    base: Offset,
-    log_end: Offset,
-) -> Result<(), Misfit> {
-    batch.verify().map_err(|damage| Misfit::Bad(damage.to_string()))?;
-    let first = batch.header().map_or_else(|| batch.last_offset(), |header| header.base_offset);
-    let last = batch.last_offset();
-    if first < log_end {
-        return Err(Misfit::Bad(format!("offsets {first}..={last} do not follow {log_end}")));
-    }
-    if last.get().saturating_sub(base.get()) > i64::from(i32::MAX) {
-        return Err(Misfit::OffsetOverflow(OffsetOverflow { base, last }));
-    }
-    if position + batch.bytes().len() as u64 > i32::MAX as u64 {
-        return Err(Misfit::Bad("a segment is shorter than 2^31 bytes".to_owned()));
-    }
-    Ok(())
 }

@@ -17,6 +17,7 @@ use super::index::EntryCounts;
 use super::interim::step_bytes;
 use super::open::StartMode;
 use super::recovery::{Rebuilt, Recovery};
+use super::rescan::bypass_cache;
 use super::segment::{FileKind, LargestTimestamp, Segment};
 use crate::types::Offset;
 
@@ -118,8 +119,10 @@ impl KeptEntries {
     }
 }
 
+/// From the disk: the entries that are kept are not written again.
 fn read_index(segment: &Segment, kind: FileKind) -> io::Result<Vec<u8>> {
     let file = segment.files.open(kind)?;
+    bypass_cache(file.as_ref())?;
     let mut bytes = vec![0; file.len()?.min(INDEX_BYTES_MAX) as usize];
     file.read_at(&mut bytes, 0)?;
     Ok(bytes)

@@ -129,7 +129,7 @@ impl Log {
         let bounds = Bounds { now, log_start: self.log_start, high_watermark };
         let due = plan(&self.verified_ages(now)?, &self.settings, &bounds);
         if due > self.segments.sealed.len() {
-            self.roll(now)?;
+            self.roll_for_deletion(now)?;
         }
         let count = self.count_settled(due);
         let deleted = Deleted { segments: count, more_after_sync: count < due };

@@ -7,6 +7,7 @@
 use super::batch::{BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
+pub(crate) mod resync;
 #[cfg(test)]
 mod tests;
 

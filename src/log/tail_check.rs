@@ -2,8 +2,8 @@
 //!
 //! Kafka trusts it. With a torn or zero tail, an index entry behind the end or a lost time index it then refuses to start,
 //! serves less than there is, appends behind garbage or answers timestamp questions wrongly. Here the last index entries and
-//! the batches behind them must fit; if they do not, the segment is rebuilt, or cut behind its last whole batch. Checksums
-//! are not looked at: a batch that was once whole on disk is not cut off for a flipped bit, its readers see the error.
+//! the batches behind them must fit; if they do not, the whole segment is scanned. Checksums
+//! are not looked at here: readers see a flipped bit in a batch that is whole.
 
 use std::io;
 use std::ops::Range;
@@ -48,7 +48,7 @@ pub(super) fn check_tail(found: &FoundSegment) -> io::Result<Result<TailCheck, &
     let mut end = scan.position();
     let mut log_end = segment.base;
     while let Some(start) = scan.next()? {
-        if start.base_offset < log_end {
+        if start.base_offset < log_end || start.last_offset < start.base_offset {
             break;
         }
         if !fits_segment(segment, start.last_offset) {

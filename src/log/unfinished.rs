@@ -45,7 +45,9 @@ impl Recovery<'_> {
     pub(super) fn leave_unfinished(&mut self, rebuilt: Rebuilt) -> io::Result<Ended> {
         let Rebuilt { mut active, log_end, producers, .. } = rebuilt;
         if self.args.start != (StartMode::Unclean { recovery_point: log_end }) {
-            self.unsynced.files.push(Arc::clone(active.log()?));
+            if self.read_from_disk != Some(active.segment.base) {
+                self.unsynced.files.push(Arc::clone(active.log()?));
+            }
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
         if self.snapshots.newest().is_some_and(|at| at > active.segment.base) {

@@ -72,7 +72,7 @@ impl Understood {
     pub fn read(files: &dyn FileSystem, found: &FoundMetadata) -> Result<Self, OpenMetadataError> {
         let directory = found.directory.join(METADATA_DIRECTORY);
         let cluster_id = found.cluster_id.as_deref().unwrap_or_default();
-        let mut loaded = journal::load(files, &directory, cluster_id)?;
+        let mut loaded = journal::load_stopped(files, &directory, cluster_id)?;
         if loaded.image.end_offset == Offset::ZERO {
             refuse_orphans(found)?;
         }

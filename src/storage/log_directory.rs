@@ -14,7 +14,7 @@ use crate::env::{Env, FileLock, FileSystem, LockError, is_out_of_descriptors, wr
 use crate::types::{BrokerId, DirectoryId, TopicPartition};
 
 /// Held while a directory is open, and removed by a clean stop.
-pub(super) const LOCK_FILE: &str = ".lock";
+pub(crate) const LOCK_FILE: &str = ".lock";
 
 /// The checkpoints that cover all partitions of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,6 +15,7 @@ mod support;
 mod append;
 mod compaction;
 mod crash;
+mod damage;
 mod directory;
 mod golden_batches;
 mod golden_compaction;

@@ -9,6 +9,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod damage;
 mod golden;
 mod opening;
 mod store;

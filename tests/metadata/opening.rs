@@ -228,17 +228,18 @@ fn a_torn_last_batch_is_cut_off_wherever_it_is_torn() {
 }
 
 #[test]
-fn a_flipped_bit_anywhere_in_a_batch_ends_the_log_before_it() {
+fn a_flipped_bit_anywhere_in_a_batch_before_the_last_is_refused() {
     let (root, bytes, starts) = kafkas_log();
     let (batch, next) = (starts[starts.len() / 2], starts[starts.len() / 2 + 1]);
-    let expected = first_offset(&bytes, batch);
     // No checksum covers the leader epoch.
     let epoch = batch + 12..batch + 16;
     for at in (batch..next).step_by(5).filter(|at| !epoch.contains(at)) {
         let mut flipped = bytes.clone();
         flipped[at] ^= 0x10;
         fs::write(root.path().join(LOG), &flipped).unwrap();
-        assert_eq!(load(root.path()).end_offset.get(), expected, "flipped at {at}");
+        let text = refusal(root.path());
+        assert!(text.contains(&format!("damaged at byte {batch}")), "flipped at {at}: {text}");
+        assert_eq!(fs::read(root.path().join(LOG)).unwrap(), flipped);
     }
 }
 

@@ -31,7 +31,7 @@ fn check_json(directory: &Path) -> Value {
 }
 
 #[test]
-fn every_golden_directory_is_served_and_stays_as_it_is() {
+fn every_undamaged_golden_directory_is_served_and_each_stays_as_it_is() {
     let clean = ["clean-4.4", "clean-4.3", "clean-3.9", "legacy-magic01"];
     for fixture in clean.into_iter().chain(["killed-4.4", "torn-4.4", "torn-after-clean-stop-4.4"])
     {
@@ -39,7 +39,7 @@ fn every_golden_directory_is_served_and_stays_as_it_is() {
         let before = everything(golden.root());
         let found = check_json(golden.root());
         assert!(everything(golden.root()) == before, "{fixture} was changed");
-        assert_eq!(found["served"], true, "{fixture}: {found:#}");
+        assert_eq!(found["served"], !fixture.starts_with("torn"), "{fixture}: {found:#}");
         if clean.contains(&fixture) {
             assert_eq!(
                 (&found["repairs"], &found["losses"]),
@@ -95,13 +95,16 @@ fn what_kafka_says_of_the_cluster_is_found() {
 fn damage_is_named_with_what_a_start_would_do() {
     let golden = Golden::unpack("torn-after-clean-stop-4.4", "data.tar.gz");
     let (text, served) = check(&[golden.root()], &[]);
-    assert!(served);
+    assert!(!served);
     for words in [
         "stopped cleanly",
-        "cut 65 bytes off the end of",
+        "idempotent-0: 00000000000000000000.log, bytes 1367 to 1431: offsets 17 to 17 are damaged",
+        // In the middle of a segment, where a start reads nothing.
+        "plain-0: 00000000000000000000.log, bytes",
+        "timed-0: 00000000000000000000.log, bytes",
         "cut 128 bytes off the end of",
         "rebuild",
-        "three-1 has lost records: it ends at offset 0, and was once synced up to 12",
+        "three-1: ",
     ] {
         assert!(text.contains(words), "{words:?} is missing:\n{text}");
     }

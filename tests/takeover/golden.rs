@@ -38,7 +38,11 @@ async fn records_of_every_release_are_read_as_kafka_served_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_after_a_kill_is_served_as_kafka_serves_it() {
     let golden = Golden::unpack("torn-4.4", "data.tar.gz");
-    let topics = kafkas_answers(&golden.expected)["topics"].clone();
+    let mut topics = kafkas_answers(&golden.expected)["topics"].clone();
+    // Kafka discards synced records of the first and assigns the offsets of both again.
+    for (topic, index) in [("plain", "0"), ("three", "1")] {
+        topics[topic]["partitions"].as_object_mut().unwrap().remove(index).unwrap();
+    }
     assert!(served_as(&golden, topics, &[CLEANED_SINCE, FLIPPED_OFFSET]).await >= 24);
 }
 
@@ -60,15 +64,21 @@ async fn damage_after_a_clean_stop_loses_only_what_is_lost() {
     assert!(served_as(&golden, topics, &[]).await >= 24);
     let kafka = &golden.expected["afterKafkaStart"]["loaded"];
     let running = serve(golden.root()).await;
+    // These end below their recovery point; Kafka assigns the lost offsets again.
+    let mut offline = crate::support::serving::open_all(&running);
+    offline.sort();
+    assert_eq!(offline.len(), 2, "{offline:?}");
+    assert!(offline[0].starts_with("idempotent-0") && offline[1].starts_with("three-1"));
+    let served = ["txn-0", "timed-0", "plain-0"];
     let address = running.addresses()[0].to_string();
     let ends = tokio::task::spawn_blocking(move || {
         let consumer = consumer(&address, "read_uncommitted");
-        LOST.map(|partition| {
+        served.map(|partition| {
             let (topic, index) = partition.rsplit_once('-').unwrap();
             consumer.fetch_watermarks(topic, index.parse().unwrap(), WITHIN).unwrap().1
         })
     });
-    for (partition, end) in LOST.iter().zip(ends.await.unwrap()) {
+    for (partition, end) in served.iter().zip(ends.await.unwrap()) {
         assert_eq!(kafka[partition]["logEndOffset"], end, "{partition}");
     }
     running.stop().await.unwrap();

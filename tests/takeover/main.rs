@@ -14,3 +14,4 @@ mod check;
 mod golden;
 mod mends;
 mod refusals;
+mod repair;

@@ -38,7 +38,6 @@ pub(crate) enum MissingCause {
 
 /// A partition that is offline because its log is missing.
 #[derive(Clone, Debug)]
-#[allow(dead_code, reason = "for `highwater repair`")]
 pub(crate) struct MissingLog {
     pub(crate) name: TopicPartition,
     pub(crate) topic_id: TopicId,
@@ -52,7 +51,6 @@ pub(crate) struct MissingLog {
 impl MissingLog {
     /// Gives up the lost records: creates an empty log that continues at `next_offset`. No broker
     /// may be running on the directory. Blocks.
-    #[allow(dead_code, reason = "for `highwater repair`")]
     pub(crate) fn reset(&self, files: &dyn FileSystem, next_offset: Offset) -> io::Result<()> {
         if next_offset < self.known_end {
             let text = format!("offsets below {} were already assigned", self.known_end);
@@ -79,7 +77,6 @@ impl MissingLog {
 
 impl PartitionRegistry {
     /// All partitions whose log is missing, in the order of their names. Blocks.
-    #[allow(dead_code, reason = "for `highwater repair`")]
     pub(crate) fn missing_logs(&self) -> Vec<MissingLog> {
         let image = self.metadata.image();
         let missing = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {

@@ -13,7 +13,7 @@ use crate::broker::partition::Partition;
 use crate::broker::recovery_progress::LogRecovery;
 use crate::broker::topic_partitions::SlotState;
 use crate::env::{is_no_room, is_of_a_name, is_out_of_descriptors};
-use crate::log::{Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
+use crate::log::{Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
 use crate::metadata::DirectoryAssignment;
 use crate::storage::Checkpoint;
 use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
@@ -242,6 +242,7 @@ impl ClosedPartition {
         }
         let found = Found {
             start: place.start_mode(&name),
+            evidence: place.evidence(&name),
             log_start: place.checkpoint_entry(Checkpoint::LogStart, &name).unwrap_or(Offset::ZERO),
             log_start_checkpoint: place.log_start_checkpoint(),
             cleaned_to: place.checkpoint_entry(Checkpoint::Cleaner, &name),
@@ -259,6 +260,7 @@ impl ClosedPartition {
         self.registry.purge_predecessor(&self.name(), place).map_err(failed)?;
         let new = Found {
             start: StartMode::Clean,
+            evidence: Evidence::NONE,
             log_start: Offset::ZERO,
             log_start_checkpoint: LogStartCheckpoint::Read,
             cleaned_to: None,
@@ -324,7 +326,7 @@ impl ClosedPartition {
             cleaned_to: found.cleaned_to.unwrap_or(Offset::ZERO),
         };
         // What recovery kept may be in the page cache alone, and consumers are about to see it.
-        let opened = Log::open_watched(args, &progress)
+        let opened = Log::open_checked(args, found.evidence, &progress)
             .and_then(|mut log| log.sync_after_open().map(|()| log));
         if let Err(error @ OpenError::Sync { source, .. }) = &opened
             && !is_out_of_descriptors(source)
@@ -333,7 +335,10 @@ impl ClosedPartition {
         }
         let log = opened?;
         log.report_to(directory.health());
-        self.look_for_lost_end(directory, log.view().log_end);
+        if let Some(offset) = log.first_damaged() {
+            let text = format!("serves a damaged batch at offset {offset}; see `highwater repair`");
+            directory.health().note(self.name(), text);
+        }
         Ok(log)
     }
 
@@ -341,19 +346,12 @@ impl ClosedPartition {
         let (topic, slot) = (Arc::clone(&self.topic), Arc::clone(&self.slot));
         Partition::new(topic, slot, Arc::clone(place), self.leader_epoch, log, found.cleaned_to)
     }
-
-    /// Everything below the recovery point was on disk when that was written: it does not get lost in a crash.
-    fn look_for_lost_end(&self, directory: &DataDirectory, end: Offset) {
-        let synced = directory.checkpoint_entry(Checkpoint::RecoveryPoint, &self.name());
-        if let Some(synced) = synced.filter(|synced| *synced > end) {
-            tracing::error!(partition = %self.name(), %end, %synced, "records are lost: the log ends before what was synced");
-        }
-    }
 }
 
 /// What is known of a log before it is opened.
 struct Found {
     start: StartMode,
+    evidence: Evidence,
     log_start: Offset,
     log_start_checkpoint: LogStartCheckpoint,
     cleaned_to: Option<Offset>,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::trial::Opened;
 use super::written_by::release;
-use crate::cli::table::Table;
+use crate::cli::table::{Table, printable};
 use crate::metadata::METADATA_VERSION;
 use crate::types::{BrokerId, DirectoryId};
 
@@ -26,8 +26,10 @@ pub(super) struct Report {
     pub(super) refusals: Vec<String>,
     /// What else would not be served.
     pub(super) failures: Vec<String>,
-    /// Records that are not there any more, whoever starts.
-    pub(super) losses: Vec<String>,
+    /// Damaged and missing records, whether or not a start would notice them.
+    pub(super) damage: Vec<String>,
+    /// What a start would follow or rebuild, and list in `/readyz`.
+    pub(super) notes: Vec<String>,
     /// What a start would do about damage.
     pub(super) repairs: Vec<String>,
     /// Index files that every start after a kill makes anew.
@@ -82,7 +84,6 @@ impl Report {
 
     pub(super) fn opened(&mut self, mut opened: Opened) {
         self.failures.append(&mut opened.failures);
-        self.losses.append(&mut opened.losses);
         self.opened = opened;
     }
 
@@ -92,7 +93,8 @@ impl Report {
             return Err("a start would refuse this, and change nothing".to_owned());
         }
         match self.failures.len() {
-            0 => Ok(()),
+            0 if self.damage.is_empty() => Ok(()),
+            0 => Err("logs are damaged: `highwater repair` shows the choices".to_owned()),
             1 => Err("a start would serve everything but one thing".to_owned()),
             many => Err(format!("a start would serve everything but {many} things")),
         }
@@ -131,7 +133,8 @@ impl Report {
             "openTransactions": self.transactions.iter().map(transaction).collect::<Vec<_>>(),
             "refusals": self.refusals,
             "notServed": self.failures,
-            "losses": self.losses,
+            "losses": self.damage,
+            "notes": self.notes,
             "repairs": self.repairs,
             "indexesRebuilt": self.rebuilt,
         });
@@ -141,7 +144,8 @@ impl Report {
     pub(super) fn write_text(&self, out: &mut dyn Write) -> io::Result<()> {
         self.write_directories(out)?;
         self.write_content(out)?;
-        write_list(out, "Lost already, whoever starts", &self.losses)?;
+        write_list(out, "Damaged or missing (see `highwater repair`)", &self.damage)?;
+        write_list(out, "Notes", &self.notes)?;
         write_list(out, "A start would repair", &self.repairs)?;
         write_list(out, "It would not serve", &self.failures)?;
         write_list(out, "It cannot be served", &self.refusals)?;
@@ -156,7 +160,9 @@ impl Report {
         writeln!(
             out,
             "node {} of the cluster {}, last run by {}",
-            found.node_id, found.cluster_id, found.written_by
+            found.node_id,
+            printable(&found.cluster_id),
+            found.written_by
         )?;
         let level = found.features.get(METADATA_VERSION).copied().unwrap_or(0);
         let features: Vec<String> =
@@ -165,7 +171,7 @@ impl Report {
             out,
             "at the feature levels of Kafka {}, which stay: {}",
             release(level),
-            features.join(" ")
+            printable(&features.join(" "))
         )?;
         for directory in &self.directories {
             let stop = match directory.stop {
@@ -178,7 +184,7 @@ impl Report {
             writeln!(
                 out,
                 "{}: id {id}, {} partitions, {stop}",
-                directory.path.display(),
+                printable(&directory.path.to_string_lossy()),
                 directory.partitions
             )?;
         }
@@ -250,5 +256,5 @@ fn write_list(out: &mut dyn Write, heading: &str, items: &[String]) -> io::Resul
         return Ok(());
     }
     writeln!(out, "\n{heading}:")?;
-    items.iter().try_for_each(|item| writeln!(out, "  {item}"))
+    items.iter().try_for_each(|item| writeln!(out, "  {}", printable(item)))
 }

@@ -1,33 +1,35 @@
 //! A start that changes nothing, and what it finds.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Kinds;
 use super::report::{DirectoryFound, GroupFound, Metadata, Report, TransactionFound};
 use super::written_by::written_by;
 use crate::app::{self, StartError, Understanding};
-use crate::broker::{Broker, Lookup, Partition};
+use crate::broker::{Broker, Lookup};
 use crate::cli::CommandError;
+use crate::cli::stopped_node::{NodeArguments, find_damage};
 use crate::config::BrokerSettings;
 use crate::env::{Change, Env, FileSystem, Overlay};
 use crate::log::moving::PARTITION_METADATA;
 use crate::metadata::{Image, OpaqueKey, OpenMetadataError};
-use crate::storage::{Checkpoint, LastStop};
-use crate::types::{Offset, PartitionIndex};
+use crate::observe::{Health, OfflineDirectory};
+use crate::storage::{DirectoryName, LastStop};
+use crate::types::PartitionIndex;
 
 /// Where Kafka keeps the state of share groups.
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// Understands the directories, opens them on an overlay, and asks the broker that comes of it.
 pub(super) fn run(
-    disk: Arc<dyn FileSystem>,
+    disk: &Arc<dyn FileSystem>,
+    node: &NodeArguments,
     settings: BrokerSettings,
-    kinds: Kinds,
 ) -> Result<Report, CommandError> {
-    let overlay = Arc::new(Overlay::new(disk));
+    let overlay = Arc::new(Overlay::new(Arc::clone(disk)));
     let env = Env { files: Arc::clone(&overlay) as Arc<dyn FileSystem>, ..Env::system() };
-    let understanding = match understand(&env, settings, kinds) {
+    let understanding = match node.understand(&env, settings) {
         Ok(understanding) => understanding,
         Err(refused) => return Ok(Report::refused(reasons(refused))),
     };
@@ -36,9 +38,11 @@ pub(super) fn run(
     let opened: Result<(), StartError> = runtime.block_on(async {
         let broker = app::open_understood(env, understanding).await?;
         let looked = Arc::clone(&broker);
+        report.damage = read_all_logs(disk, &broker);
         let found = crate::env::spawn_blocking(move || open_partitions(&looked)).await;
         report.opened(found.expect("a panic here is one of the code that was tried"));
         ask_coordinators(&broker, &mut report).await;
+        add_health(&broker.health, &mut report);
         Ok(())
     });
     runtime.shutdown_background();
@@ -47,22 +51,6 @@ pub(super) fn run(
     }
     add_changes(&overlay, &mut report)?;
     Ok(report)
-}
-
-fn understand(
-    env: &Env,
-    settings: BrokerSettings,
-    kinds: Kinds,
-) -> Result<Understanding, StartError> {
-    let understanding = Understanding::read(env, settings.clone())?;
-    if kinds == Kinds::Told || !understanding.has_metadata_where_no_logs_are() {
-        return Ok(understanding);
-    }
-    // Let go of its locks first.
-    drop(understanding);
-    let mut settings = settings;
-    settings.log_dirs.retain(|path| *path != settings.metadata_log_dir);
-    Understanding::read(env, settings)
 }
 
 fn reasons(refused: StartError) -> Vec<String> {
@@ -113,8 +101,6 @@ pub(super) struct Opened {
     /// Offsets between start and end of the logs.
     pub(super) offsets: u64,
     pub(super) bytes: u64,
-    /// Records that were on disk once and are not any more.
-    pub(super) losses: Vec<String>,
     /// Partitions that cannot be served, and why.
     pub(super) failures: Vec<String>,
 }
@@ -142,7 +128,13 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
                     let offsets = view.log_end.get() - view.log_start.get();
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();
-                    opened.losses.extend(lost_records(&partition, view.log_end));
+                    // What it finds becomes a note of `Health`.
+                    if let Err(error) = view.verify_side_files() {
+                        let name = partition.name();
+                        broker
+                            .health
+                            .note(name, format!("its indexes cannot be verified: {error}"));
+                    }
                 }
                 Err(error) => opened.failures.push(format!("{}-{index}: {error}", topic.name)),
             }
@@ -151,15 +143,32 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
     opened
 }
 
-/// What was synced once must be there.
-fn lost_records(partition: &Partition, log_end: Offset) -> Option<String> {
-    let name = partition.name();
-    let directory = partition.directory();
-    let checkpoint = directory.checkpoint_at_start(Checkpoint::RecoveryPoint);
-    let synced = *checkpoint.get(&name)?;
-    (synced > log_end).then(|| {
-        format!("{name} has lost records: it ends at offset {log_end}, and was once synced up to {synced}")
-    })
+/// A start reads only the ends of the logs. Blocks; nothing else runs on this thread.
+fn read_all_logs(disk: &Arc<dyn FileSystem>, broker: &Broker) -> Vec<String> {
+    let mut damage = Vec::new();
+    for log in broker.partitions.stored_logs() {
+        let findings = match find_damage(disk, &log) {
+            Ok(found) => {
+                found.iter().flat_map(|it| &it.findings).map(ToString::to_string).collect()
+            }
+            Err(error) => vec![format!("reading it failed: {error}")],
+        };
+        damage.extend(findings.iter().map(|finding| format!("{}: {finding}", log.name)));
+    }
+    damage
+}
+
+/// What `/readyz` would list.
+fn add_health(health: &Health, report: &mut Report) {
+    let subjects = report.failures.iter().filter_map(|failure| failure.split_once(": "));
+    let known: BTreeSet<String> = subjects.map(|(subject, _)| subject.to_owned()).collect();
+    let line = |(subject, text): (String, String)| format!("{subject}: {text}");
+    let others = health.problems().into_iter().filter(|(subject, _)| !known.contains(subject));
+    report.failures.extend(others.map(line));
+    for OfflineDirectory { path, reason } in health.offline() {
+        report.failures.push(format!("the log directory {}: {reason}", path.display()));
+    }
+    report.notes = health.notes().into_iter().map(line).collect();
 }
 
 async fn ask_coordinators(broker: &Arc<Broker>, report: &mut Report) {
@@ -205,6 +214,9 @@ fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandErro
             Change::RenamedTo(to) if is_log(&name) || to.to_string_lossy().ends_with("-stray") => {
                 report.repairs.push(format!("set {path} aside as {}", to.display()));
             }
+            Change::RenamedTo(_) | Change::Removed if is_partition(&name) => {
+                report.repairs.push(format!("remove {path}, whose topic was deleted or moved"));
+            }
             Change::Created(_) | Change::Rewritten(..) if name == PARTITION_METADATA => {
                 report
                     .repairs
@@ -231,6 +243,10 @@ fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandErro
 
 fn has_extension(name: &str, extensions: &[&str]) -> bool {
     Path::new(name).extension().is_some_and(|e| extensions.iter().any(|wanted| e == *wanted))
+}
+
+fn is_partition(name: &str) -> bool {
+    DirectoryName::parse(name).partition().is_some()
 }
 
 fn is_log(name: &str) -> bool {

@@ -19,14 +19,14 @@ const RELEASES: [(i16, &str); 12] = [
     (8, "3.4"),
 ];
 
-/// A Kafka names in its registration every level that it can serve; Highwater only those that are in force.
+/// In words.
 pub(super) fn written_by(image: &Image, node: BrokerId) -> String {
     let Some(broker) = image.broker(node) else {
         return "nobody yet: it was formatted, and never started on".to_owned();
     };
     let range = |name: &str| broker.features.iter().find(|feature| feature.name == name);
     let Some(version) = range(METADATA_VERSION) else { return "Apache Kafka".to_owned() };
-    if range("kraft.version").is_none() && version.min > 1 {
+    if broker.is_by_highwater() {
         return "Highwater".to_owned();
     }
     format!("Apache Kafka {}", release(version.max))

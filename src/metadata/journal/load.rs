@@ -1,21 +1,27 @@
 //! Reads what a stopped node left in `__cluster_metadata-0`: the newest snapshot, then the log above it.
 //!
-//! Nothing is changed on disk here. A damaged end of the last segment counts as never written, as a write that a crash cut
-//! off would; damage anywhere else makes the directory unusable, because acknowledged changes would be lost.
+//! Nothing is changed on disk here. A torn last append counts as never written (`torn`); any other
+//! damage makes the directory unusable until it is repaired, because acknowledged changes would be lost.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::names::{FileKind, SnapshotId, segment};
+use super::torn::{self, Tail};
 use super::walk::{Verdict, WalkError, walk};
 use super::{quorum_state, snapshot};
 use crate::env::{File, FileSystem, OpenMode};
 use crate::log::format::leader_epochs::EpochStart;
 use crate::log::scan::StoredBatch;
+use crate::log::scan::resync::examine;
 use crate::metadata::apply::Replay;
 use crate::metadata::image::{Image, QuorumState};
+use crate::storage::{CleanShutdown, boot_mark};
 use crate::types::{LeaderEpoch, Offset};
+
+/// How a refusal for damage ends.
+const WAY_OUT: &str = "nothing was changed: restore it from a backup, or run `highwater repair`";
 
 /// Why a metadata log cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +49,7 @@ pub enum LoadError {
 pub struct ActiveSegment {
     /// Offset of its first record.
     pub base: Offset,
-    /// Its file.
+    /// Its file, open for reading.
     pub file: Arc<dyn File>,
     /// Bytes of good batches; what follows is to be cut off.
     pub good_bytes: u64,
@@ -76,7 +82,73 @@ pub fn load(
     directory: &Path,
     cluster_id: &str,
 ) -> Result<Loaded, LoadError> {
+    load_names(files, directory, cluster_id, &Names::list(files, directory)?, Ending::Unknown)
+}
+
+/// As [`load`] for a node that is about to continue the log: also holds it to the mark of a clean
+/// stop, and without one reads the disk instead of the page cache.
+pub(crate) fn load_stopped(
+    files: &dyn FileSystem,
+    directory: &Path,
+    cluster_id: &str,
+) -> Result<Loaded, LoadError> {
     let names = Names::list(files, directory)?;
+    let ending = match clean_shutdown(files, directory)? {
+        Some(mark) => Ending::Clean(mark),
+        None if directory.parent().is_some_and(|root| boot_mark::is_current(files, root)) => {
+            Ending::Killed
+        }
+        None => Ending::Unknown,
+    };
+    if !matches!(ending, Ending::Clean(_)) {
+        // After a failed sync Linux keeps the pages that it could not write, and marks them clean.
+        // Two segments, since the last may be the empty one of a failed roll.
+        for base in names.segments.iter().rev().take(2) {
+            let path = directory.join(segment(*base));
+            let opened = files.open(&path, OpenMode::ReadOnly);
+            let dropped = opened.and_then(|file| file.sync().and(file.drop_cache()));
+            dropped.map_err(|source| LoadError::Io { path, source })?;
+        }
+    }
+    load_names(files, directory, cluster_id, &names, ending)
+}
+
+/// How the last run of the node is known to have ended.
+#[derive(Clone, Copy, Debug)]
+enum Ending {
+    Clean(CleanShutdown),
+    /// Without a reboot or a failed sync: no write is missing.
+    Killed,
+    Unknown,
+}
+
+/// The mark in the log directory that holds the metadata log.
+pub(super) fn clean_shutdown(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> Result<Option<CleanShutdown>, LoadError> {
+    let mark = read(files, &directory.with_file_name(CleanShutdown::FILE_NAME))?;
+    Ok(mark.map(|bytes| CleanShutdown::decode(&bytes)))
+}
+
+/// The state of the newest snapshot alone.
+pub(super) fn load_snapshot(
+    files: &dyn FileSystem,
+    directory: &Path,
+    cluster_id: &str,
+    names: &Names,
+) -> Result<Loaded, LoadError> {
+    let names = Names { segments: Vec::new(), snapshots: names.snapshots.clone() };
+    load_names(files, directory, cluster_id, &names, Ending::Unknown)
+}
+
+fn load_names(
+    files: &dyn FileSystem,
+    directory: &Path,
+    cluster_id: &str,
+    names: &Names,
+    ending: Ending,
+) -> Result<Loaded, LoadError> {
     let quorum_file = read(files, &directory.join(quorum_state::FILE_NAME))?;
     let quorum = quorum_file.and_then(|bytes| quorum_state::decode(&bytes));
     let (epoch, electors) =
@@ -91,18 +163,61 @@ pub fn load(
         reader.snapshot(files, directory, *id)?;
     }
     reader.segments(files, directory, &names.segments)?;
-    reader.finish(directory)
+    let tail = reader.tail.take();
+    let loaded = reader.finish(directory)?;
+    match (ending, &tail) {
+        (Ending::Clean(mark), tail) => {
+            refuse_after_clean_stop(directory, &loaded.image, tail.as_ref(), mark)?;
+        }
+        (Ending::Killed, Some(tail)) if tail.bad.hides_valid_data() => {
+            return Err(damaged(tail, "valid batches follow"));
+        }
+        (Ending::Killed | Ending::Unknown, _) => {}
+    }
+    if let Some(Tail { path, bad, damage }) = tail {
+        tracing::warn!(
+            file = %path.display(), position = bad.bytes.start, damage,
+            "the metadata log has a torn tail; a start truncates it and saves a copy"
+        );
+    }
+    Ok(loaded)
+}
+
+/// A clean stop tears nothing, and the log must hold its records.
+fn refuse_after_clean_stop(
+    directory: &Path,
+    image: &Image,
+    tail: Option<&Tail>,
+    mark: CleanShutdown,
+) -> Result<(), LoadError> {
+    if let Some(tail) = tail.filter(|tail| !torn::follows_clean_stop(tail, image, mark)) {
+        return Err(damaged(tail, "the node was stopped cleanly"));
+    }
+    if torn::lacks_clean_stop(image, mark) {
+        let reason = format!(
+            "the log ends at offset {}, before the records of the clean stop; {WAY_OUT}",
+            image.end_offset
+        );
+        return Err(LoadError::Unusable { path: directory.to_owned(), reason });
+    }
+    Ok(())
+}
+
+fn damaged(Tail { path, bad, damage }: &Tail, although: &str) -> LoadError {
+    let position = bad.bytes.start;
+    let reason = format!("damaged at byte {position} ({damage}) although {although}; {WAY_OUT}");
+    LoadError::Unusable { path: path.clone(), reason }
 }
 
 /// The names that matter.
 #[derive(Debug, Default)]
-struct Names {
-    segments: Vec<Offset>,
-    snapshots: Vec<SnapshotId>,
+pub(super) struct Names {
+    pub(super) segments: Vec<Offset>,
+    pub(super) snapshots: Vec<SnapshotId>,
 }
 
 impl Names {
-    fn list(files: &dyn FileSystem, directory: &Path) -> Result<Self, LoadError> {
+    pub(super) fn list(files: &dyn FileSystem, directory: &Path) -> Result<Self, LoadError> {
         let mut names = Self::default();
         let entries = match files.list(directory) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -135,6 +250,8 @@ struct LogReader {
     epochs: Vec<EpochStart>,
     active: Option<ActiveSegment>,
     bytes_since_snapshot: u64,
+    /// What follows the valid batches of the last segment.
+    tail: Option<Tail>,
 }
 
 impl LogReader {
@@ -149,6 +266,7 @@ impl LogReader {
             epochs: Vec::new(),
             active: None,
             bytes_since_snapshot: 0,
+            tail: None,
         }
     }
 
@@ -181,7 +299,7 @@ impl LogReader {
         };
         if *first > self.snapshot_end {
             let reason = format!(
-                "the log begins at offset {first} but the newest snapshot ends at {}: restore the files in between",
+                "the log begins at offset {first} but the newest snapshot ends at {}: the files in between are missing; {WAY_OUT}",
                 self.snapshot_end
             );
             return Err(LoadError::Unusable { path: directory.to_owned(), reason });
@@ -189,9 +307,8 @@ impl LogReader {
         // Epochs below the snapshot may be lower than the snapshot's.
         let snapshot_epoch = std::mem::replace(&mut self.last_epoch, LeaderEpoch::new(0));
         self.next = *first;
-        for (i, base) in bases.iter().enumerate() {
-            let is_last = i + 1 == bases.len();
-            self.segment(files, &directory.join(segment(*base)), *base, is_last)?;
+        for base in bases {
+            self.segment(files, &directory.join(segment(*base)), *base)?;
         }
         self.last_epoch = self.last_epoch.max(snapshot_epoch);
         Ok(())
@@ -202,36 +319,36 @@ impl LogReader {
         files: &dyn FileSystem,
         path: &Path,
         base: Offset,
-        is_last: bool,
     ) -> Result<(), LoadError> {
         let io = |source| LoadError::Io { path: path.to_owned(), source };
+        let file = files.open(path, OpenMode::ReadOnly).map_err(io)?;
+        let is_inside = base < self.next || (base == self.next && self.tail.is_some());
+        if is_inside && file.len().map_err(io)? == 0 {
+            // A roll failed, and the log went on in the segment before this one.
+            return Ok(());
+        }
+        if let Some(tail) = &self.tail {
+            return Err(damaged(tail, "more of the log follows"));
+        }
         if base != self.next {
             let reason = format!(
-                "the segment before it ends at offset {}, not here: a segment is missing or damaged; restore it from a backup",
+                "the segment before it ends at offset {}, not here: a segment is missing or damaged; {WAY_OUT}",
                 self.next
             );
             return Err(LoadError::Unusable { path: path.to_owned(), reason });
         }
-        let file = files.open(path, OpenMode::Existing).map_err(io)?;
         let walked = walk(file.as_ref(), |batch| self.batch(batch, path)).map_err(|e| match e {
             WalkError::Io(source) => io(source),
             WalkError::Fatal(e) => e,
         })?;
         if let Some(damage) = walked.damage {
-            if !is_last {
-                let reason = format!(
-                    "damaged at byte {} ({damage}) although more of the log follows; restore it from a backup",
-                    walked.good_bytes
-                );
-                return Err(LoadError::Unusable { path: path.to_owned(), reason });
+            let rest = walked.good_bytes..walked.file_bytes;
+            let bad = examine(file.as_ref(), rest, self.next).map_err(io)?;
+            let tail = Tail { path: path.to_owned(), bad, damage };
+            if !torn::is_last_append(file.as_ref(), &tail.bad).map_err(io)? {
+                return Err(damaged(&tail, "valid batches follow"));
             }
-            tracing::warn!(
-                file = %path.display(),
-                kept_bytes = walked.good_bytes,
-                dropped_bytes = walked.file_bytes - walked.good_bytes,
-                damage,
-                "cutting off the end of the metadata log, which was never acknowledged"
-            );
+            self.tail = Some(tail);
         }
         self.active = Some(ActiveSegment { base, file, good_bytes: walked.good_bytes });
         Ok(())

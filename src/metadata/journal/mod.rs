@@ -16,7 +16,9 @@ mod load;
 mod names;
 pub mod quorum_state;
 pub mod rewind;
+pub(crate) mod salvage;
 mod snapshot;
+mod torn;
 mod walk;
 
 use std::io;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 
 pub use batches::BatchWriter;
 pub use control::{ControlRecord, Voter};
+pub(crate) use load::load_stopped;
 pub use load::{ActiveSegment, LoadError, Loaded, load};
 pub use names::SnapshotId;
 pub use snapshot::replay as replay_snapshot;
@@ -34,6 +37,7 @@ use super::image::Image;
 use crate::env::{FileSystem, OpenMode, is_no_room, write_atomically};
 use crate::log::format::leader_epochs::{self, EpochStart};
 use crate::log::format::partition_metadata;
+use crate::storage::{boot_mark, quarantine};
 use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, Uuid};
 
 /// Topic id of the metadata log.
@@ -88,7 +92,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Goes on where `loaded` ends, in `epoch`. Cuts off a damaged end, begins the log if there is none.
+    /// Goes on where `loaded` ends, in `epoch`. Saves and truncates a torn tail, begins the log if there is none.
     pub fn resume(
         files: Arc<dyn FileSystem>,
         directory: PathBuf,
@@ -97,7 +101,7 @@ impl Journal {
     ) -> io::Result<Self> {
         let end = loaded.image.end_offset;
         let active = match loaded.active {
-            Some(active) => active,
+            Some(active) => reopen(files.as_ref(), &directory, active)?,
             None => {
                 let active = begin_segment(files.as_ref(), &directory, end)?;
                 // A log that ends below its snapshot is of no use any more, and would leave a gap.
@@ -112,9 +116,6 @@ impl Journal {
             // not be. The log directory first: whoever finds the log must find who it belongs to.
             directory.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
             files.sync_dir(&directory)?;
-        }
-        if active.file.len()? > active.good_bytes {
-            active.file.set_len(active.good_bytes)?;
         }
         Ok(Self {
             files,
@@ -143,7 +144,7 @@ impl Journal {
             self.roll().map_err(AppendError::of)?;
         }
         self.write(bytes)?;
-        self.active.file.sync().map_err(AppendError::Failed)?;
+        self.sync()?;
         if self.epochs.last().is_none_or(|last| last.epoch < self.epoch) {
             self.epochs.push(EpochStart { epoch: self.epoch, start: self.end });
         }
@@ -163,6 +164,24 @@ impl Journal {
             self.reserved_to = at;
         }
         written
+    }
+
+    /// A sync that fails for lack of space is temporary if the append can be taken back durably:
+    /// nothing then depends on the pages that were not written.
+    fn sync(&mut self) -> Result<(), AppendError> {
+        let file = &self.active.file;
+        let Err(error) = file.sync() else { return Ok(()) };
+        // If this fails too, the next start drops the pages.
+        let _ = file.drop_cache();
+        let at = self.active.good_bytes;
+        if is_no_room(&error) && file.set_len(at).and_then(|()| file.sync()).is_ok() {
+            self.reserved_to = at;
+            return Err(AppendError::NoRoom(error));
+        }
+        if let Some(log_directory) = self.directory.parent() {
+            boot_mark::clear(self.files.as_ref(), log_directory);
+        }
+        Err(AppendError::Failed(error))
     }
 
     /// Keeps room free for the next changes, as far as there is any. Best called after an append that nobody waits for any more.
@@ -199,7 +218,7 @@ impl Journal {
     pub fn write_snapshot(&mut self, image: &Image, now: Timestamp) -> io::Result<()> {
         assert_eq!(image.end_offset, self.end, "a snapshot covers the whole log");
         let bytes = snapshot::encode(image, self.epoch, self.last_timestamp, now);
-        self.put_snapshot(self.snapshot_id(), &bytes)
+        put_snapshot(self.files.as_ref(), &self.directory, self.snapshot_id(), &bytes)
     }
 
     /// Goes on in a new segment after [`Journal::write_snapshot`] and removes the log that the snapshot stands for. An error
@@ -241,7 +260,7 @@ impl Journal {
         }
         let quorum = Image { quorum: Arc::clone(&image.quorum), ..Image::default() };
         let bytes = snapshot::encode(&quorum, id.epoch, Timestamp::new(0), now);
-        self.put_snapshot(id, &bytes)
+        put_snapshot(self.files.as_ref(), &self.directory, id, &bytes)
     }
 
     /// The log still begins at 0, so a checkpoint at 0 has its place.
@@ -249,24 +268,49 @@ impl Journal {
         self.epochs.first().is_some_and(|first| first.start == Offset::ZERO)
     }
 
-    fn put_snapshot(&self, id: SnapshotId, bytes: &[u8]) -> io::Result<()> {
-        let path = self.directory.join(id.file_name());
-        let part = self.directory.join(format!("{}.part", id.file_name()));
-        let file = self.files.open(&part, OpenMode::CreateOrTruncate)?;
-        file.write_all_at(bytes, 0)?;
-        file.sync()?;
-        self.files.rename(&part, &path)?;
-        self.files.sync_dir(&self.directory)
-    }
-
     /// Goes on in a new segment. All of the old one is synced, since every append is.
     fn roll(&mut self) -> io::Result<()> {
         let next = begin_segment(self.files.as_ref(), &self.directory, self.end)?;
-        self.files.sync_dir(&self.directory)?;
-        self.release()?;
+        if let Err(error) = self.files.sync_dir(&self.directory).and_then(|()| self.release()) {
+            // The log goes on in the old segment. Should the empty one stay, loading skips it.
+            let _ = self.files.remove_file(&self.directory.join(segment(self.end)));
+            return Err(error);
+        }
         self.active = next;
         Ok(())
     }
+}
+
+fn put_snapshot(
+    files: &dyn FileSystem,
+    directory: &Path,
+    id: SnapshotId,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let part = directory.join(format!("{}.part", id.file_name()));
+    let file = files.open(&part, OpenMode::CreateOrTruncate)?;
+    file.write_all_at(bytes, 0)?;
+    file.sync()?;
+    files.rename(&part, &directory.join(id.file_name()))?;
+    files.sync_dir(directory)
+}
+
+/// Opens the last segment for writing, without its torn tail.
+fn reopen(
+    files: &dyn FileSystem,
+    directory: &Path,
+    active: ActiveSegment,
+) -> io::Result<ActiveSegment> {
+    let path = directory.join(segment(active.base));
+    let file = files.open(&path, OpenMode::Existing)?;
+    let len = file.len()?;
+    if len > active.good_bytes {
+        quarantine::save_torn_tail(files, &path, active.good_bytes..len);
+        file.set_len(active.good_bytes)?;
+        // Or a power cut could leave batches of the torn append behind those of the next one.
+        file.sync()?;
+    }
+    Ok(ActiveSegment { file, ..active })
 }
 
 /// Removes what a snapshot stands for, the oldest first, so that a crash in between leaves a log without gaps.

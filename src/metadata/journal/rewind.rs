@@ -251,7 +251,8 @@ fn keep_given(
 ) -> io::Result<()> {
     let level = loaded.image.metadata_version();
     let base = loaded.image.end_offset;
-    let Some(active) = &loaded.active else { return Ok(()) };
+    let Some(active) = loaded.active else { return Ok(()) };
+    let active = super::reopen(files, directory, active)?;
     let record = MetadataRecord::ProducerIds(ProducerIds {
         broker_id: BrokerId::new(-1),
         broker_epoch: -1,
@@ -259,7 +260,6 @@ fn keep_given(
     });
     let mut batch = BatchWriter::new(base, epoch, at);
     batch.data(&[record.at_level(level).encode()]);
-    active.file.set_len(active.good_bytes)?;
     active.file.write_all_at(batch.bytes(), active.good_bytes)?;
     active.file.sync()?;
     files.sync_dir(directory)

@@ -39,10 +39,19 @@ pub enum WalkError<E> {
 /// Shows every whole batch of `file` to `visit`, in order.
 pub fn walk<E>(
     file: &dyn File,
+    visit: impl FnMut(&StoredBatch<'_>) -> Verdict<E>,
+) -> Result<Walked, WalkError<E>> {
+    walk_from(file, 0, visit)
+}
+
+/// As [`walk`] from `position`, where a batch must begin.
+pub fn walk_from<E>(
+    file: &dyn File,
+    position: u64,
     mut visit: impl FnMut(&StoredBatch<'_>) -> Verdict<E>,
 ) -> Result<Walked, WalkError<E>> {
     let file_bytes = file.len().map_err(WalkError::Io)?;
-    let mut good_bytes = 0;
+    let mut good_bytes = position;
     let mut wanted = CHUNK_BYTES;
     let mut chunk = Vec::new();
     let ended = |good_bytes, damage| Ok(Walked { good_bytes, file_bytes, damage });

@@ -20,6 +20,15 @@ pub struct RegisterBroker {
     pub cordoned_log_dirs: Option<Vec<DirectoryId>>,
 }
 
+impl RegisterBroker {
+    /// Kafka names every feature level that it supports; Highwater only those that are in force.
+    pub(crate) fn is_by_highwater(&self) -> bool {
+        let range = |name: &str| self.features.iter().find(|feature| feature.name == name);
+        range("kraft.version").is_none()
+            && range(crate::metadata::METADATA_VERSION).is_some_and(|version| version.min > 1)
+    }
+}
+
 /// An address that clients may be told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {

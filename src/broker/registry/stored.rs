@@ -1,0 +1,47 @@
+//! The logs that were on disk at the start, for the commands that read them without serving.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::PartitionRegistry;
+use super::missing::topic_id_in;
+use crate::broker::data_directory::DataDirectory;
+use crate::log::DamageRules;
+use crate::storage::Checkpoint;
+use crate::types::{Offset, TopicPartition};
+
+/// The directory of one partition, and what its recovery would take for damage.
+#[derive(Debug)]
+pub(crate) struct StoredLog {
+    pub(crate) name: TopicPartition,
+    pub(crate) path: PathBuf,
+    pub(crate) rules: DamageRules,
+}
+
+impl PartitionRegistry {
+    /// All partitions that have a log, in the order of their names. Blocks.
+    pub(crate) fn stored_logs(&self) -> Vec<StoredLog> {
+        let image = self.metadata.image();
+        let stored = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {
+            let topic = image.topic(name.topic.as_str())?;
+            let path = directory.path().join(name.to_string());
+            let owner = topic_id_in(directory.env().files.as_ref(), &path).ok().flatten();
+            let is_missing = matches!(self.find_missing(&directory, &name, topic.id), Ok(Some(_)));
+            if is_missing || owner.is_some_and(|id| id != topic.id) {
+                return None;
+            }
+            let entry = |kind| directory.checkpoint_entry(kind, &name).unwrap_or(Offset::ZERO);
+            let rules = DamageRules::new(
+                &self.settings_of(&image, topic),
+                directory.start_mode(&name),
+                directory.evidence(&name),
+                entry(Checkpoint::LogStart),
+                entry(Checkpoint::Cleaner),
+            );
+            Some(StoredLog { name, path, rules })
+        };
+        let mut all: Vec<_> = self.placement.all_found().into_iter().filter_map(stored).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+}

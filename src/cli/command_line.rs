@@ -1,0 +1,78 @@
+//! The whole command line. [`Arguments`] and [`Command`] are released types that cannot gain a
+//! field or a variant, so newer commands are added around them.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches};
+
+use super::repair::{self, RepairArguments};
+use super::{Arguments, BrokerArguments, Command, CommandError};
+use crate::env::{Disk, FileSystem};
+
+const REPAIR: &str = "repair";
+
+/// What the process was asked to do.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct CommandLine {
+    /// What to do instead of running a broker.
+    pub command: Option<AnyCommand>,
+    /// How to run the broker.
+    pub broker: BrokerArguments,
+}
+
+/// Any sub-command.
+#[derive(Debug)]
+pub struct AnyCommand(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    Released(Box<Command>),
+    Repair(RepairArguments),
+}
+
+impl CommandLine {
+    /// Reads the arguments of the process; prints help or a usage error and exits as clap does.
+    pub fn parse() -> Self {
+        Self::of(&parser().get_matches()).unwrap_or_else(|error| error.exit())
+    }
+
+    /// Reads `words`, of which the first is the name of the program.
+    pub fn try_parse_from(words: &[&str]) -> Result<Self, clap::Error> {
+        Self::of(&parser().try_get_matches_from(words)?)
+    }
+
+    fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        if let Some((REPAIR, matches)) = matches.subcommand() {
+            let command = AnyCommand(Kind::Repair(RepairArguments::from_arg_matches(matches)?));
+            return Ok(Self { command: Some(command), broker: BrokerArguments::default() });
+        }
+        let Arguments { command, broker } = Arguments::from_arg_matches(matches)?;
+        let command = command.map(|command| AnyCommand(Kind::Released(Box::new(command))));
+        Ok(Self { command, broker })
+    }
+}
+
+impl AnyCommand {
+    /// Runs it; its output goes to `out`.
+    pub fn run(self, out: &mut dyn Write) -> Result<(), CommandError> {
+        self.run_with_repair_disk(Arc::new(Disk), out)
+    }
+
+    /// As [`AnyCommand::run`], but `repair` works on `disk`: for crash tests.
+    pub fn run_with_repair_disk(
+        self,
+        disk: Arc<dyn FileSystem>,
+        out: &mut dyn Write,
+    ) -> Result<(), CommandError> {
+        match self.0 {
+            Kind::Released(command) => super::run(*command, out),
+            Kind::Repair(arguments) => repair::run(&arguments, &disk, out),
+        }
+    }
+}
+
+fn parser() -> clap::Command {
+    Arguments::command().subcommand(RepairArguments::augment_args(clap::Command::new(REPAIR)))
+}

@@ -1,0 +1,86 @@
+//! The repair of the metadata log.
+
+use std::collections::BTreeSet;
+
+use super::{Choice, Repair, offsets};
+use crate::cli::CommandError;
+use crate::metadata::Image;
+use crate::metadata::journal::load_stopped;
+use crate::metadata::journal::salvage::{LaterRecords, Salvage};
+use crate::storage::{DirectoryName, METADATA_DIRECTORY};
+
+impl Repair<'_> {
+    /// True if the log can be loaded afterwards.
+    pub(super) fn metadata_log(&mut self) -> Result<bool, CommandError> {
+        let directory = self.settings.metadata_log_dir.join(METADATA_DIRECTORY);
+        let Err(refusal) = load_stopped(self.files.as_ref(), &directory, "") else {
+            return Ok(true);
+        };
+        let read = |choice| {
+            let later = match choice {
+                Choice::DropDamaged => LaterRecords::Keep,
+                Choice::Truncate => LaterRecords::Discard,
+            };
+            let salvage = Salvage::read(self.files.as_ref(), &directory, later);
+            salvage.map(|salvage| (choice, salvage))
+        };
+        let plans: Result<Vec<_>, _> = self.arguments.shown().into_iter().map(read).collect();
+        let beyond_repair =
+            |cause| CommandError::Failed(format!("this cannot be repaired: {cause}"));
+        let plans = plans.map_err(beyond_repair)?;
+        let (_, chosen) = &plans[0];
+        if chosen.findings.is_empty() {
+            return Err(beyond_repair(refusal));
+        }
+        self.begin(&directory)?;
+        chosen.findings.iter().try_for_each(|finding| self.line(&format!("  {finding}")))?;
+        plans.iter().try_for_each(|(choice, salvage)| self.consequences(*choice, salvage))?;
+        let now = self.env.clock.wall();
+        if !self.arguments.execute {
+            let applied = chosen.apply(self.files.as_ref(), &directory, now);
+            return applied.map(|_| true).map_err(|error| CommandError::Failed(error.to_string()));
+        }
+        if self.arguments.choice().is_none() || !self.arguments.selects(METADATA_DIRECTORY) {
+            self.line("  not repaired, and no partition can be repaired before it")?;
+            return Ok(false);
+        }
+        self.end(chosen.apply(self.files.as_ref(), &directory, now))
+    }
+
+    fn consequences(&mut self, choice: Choice, salvage: &Salvage) -> Result<(), CommandError> {
+        let (flag, topics) = (choice.flag(), salvage.image.topics.len());
+        self.line(&format!(
+            "  {flag} loses {} and leaves {topics} topics",
+            offsets(&salvage.lost)
+        ))?;
+        if salvage.lost.is_empty() {
+            return Ok(());
+        }
+        if salvage.orphaned_records > 0 {
+            let count = salvage.orphaned_records;
+            self.line(&format!("    {count} later records refer to what is lost and are skipped"))?;
+        }
+        for partition in self.disowned(&salvage.image) {
+            self.line(&format!(
+                "    {partition} is not in the metadata: a start renames it to -stray"
+            ))?;
+        }
+        self.line(
+            "    lost records may have changed configs, retention among them, or ACLs: review them",
+        )
+    }
+
+    /// Partitions that have a directory and that `image` does not know.
+    fn disowned(&self, image: &Image) -> BTreeSet<String> {
+        let listed = self.settings.log_dirs.iter().filter_map(|path| self.files.list(path).ok());
+        let found =
+            listed.flatten().filter_map(|entry| DirectoryName::parse(&entry.name).partition());
+        let unknown = found.filter(|name| {
+            image
+                .topic(name.topic.as_str())
+                .and_then(|topic| topic.partition(name.partition))
+                .is_none()
+        });
+        unknown.map(|name| name.to_string()).collect()
+    }
+}

@@ -1,0 +1,227 @@
+//! `highwater repair`: shows the damage in a stopped node's logs and, on command, removes it.
+//!
+//! The metadata log comes first, since it says which partitions there are. A dry run repairs it on
+//! an overlay of the disk and goes on from there.
+
+mod metadata;
+mod partitions;
+
+use std::io::{self, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+
+use super::CommandError;
+use super::stopped_node::NodeArguments;
+use super::table::printable;
+use crate::config::{ALLOW_UNENFORCED_ACLS, BrokerSettings};
+use crate::env::{Env, FileLock, FileSystem, Overlay};
+use crate::storage::LOCK_FILE;
+use crate::types::Offset;
+
+/// Show the damage in a stopped node's logs, and remove it with --execute
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Without --execute nothing is changed. Whatever is removed is saved in
+highwater-cut.* files in the log directory, and no offset is assigned a second
+time. With --execute the exit code is 1 if damage is left.
+
+Examples:
+  # What is damaged, and what each choice would lose
+  highwater repair /data
+  # Give up the damaged batches only
+  highwater repair /data --drop-damaged --execute
+  # Give up one partition's records from the damage on
+  highwater repair /data -p orders-3 --truncate --execute
+  # Reset a partition whose directory is gone
+  highwater repair /data -p orders-4 --recreate --next-offset 90000 --execute")]
+pub(super) struct RepairArguments {
+    #[command(flatten)]
+    node: NodeArguments,
+    /// Only this partition, such as orders-0 or __cluster_metadata-0; may be repeated
+    #[arg(long = "partition", short = 'p', value_name = "NAME")]
+    partitions: Vec<String>,
+    /// Remove the damaged batches; all others keep their offsets
+    #[arg(long, conflicts_with = "truncate")]
+    drop_damaged: bool,
+    /// Remove everything from the first damaged batch on
+    #[arg(long)]
+    truncate: bool,
+    /// Create an empty log for a partition whose directory or segments are gone
+    #[arg(long)]
+    recreate: bool,
+    /// Where a recreated partition continues; its last checkpointed offset unless given
+    #[arg(long, value_name = "OFFSET", requires_all = ["recreate", "partitions"],
+        value_parser = clap::value_parser!(i64).range(0..=1 << 62))]
+    next_offset: Option<i64>,
+    /// Make the changes
+    #[arg(long)]
+    execute: bool,
+}
+
+/// What to do with a damaged log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Choice {
+    DropDamaged,
+    Truncate,
+}
+
+/// One run of the command.
+struct Repair<'a> {
+    arguments: &'a RepairArguments,
+    settings: BrokerSettings,
+    /// The disk in an execution, an overlay in a dry run.
+    files: Arc<dyn FileSystem>,
+    env: Env,
+    out: &'a mut dyn Write,
+    damaged: usize,
+    repaired: usize,
+}
+
+pub(super) fn run(
+    arguments: &RepairArguments,
+    disk: &Arc<dyn FileSystem>,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    if arguments.execute && arguments.choice().is_none() && !arguments.recreate {
+        let text = "--execute needs a choice: --drop-damaged, --truncate or --recreate. Without \
+                    --execute the command shows what each would lose";
+        return Err(CommandError::Usage(text.to_owned()));
+    }
+    let mut node = arguments.node.clone();
+    // No client is served.
+    node.set.push((ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned()));
+    let settings = node.load(disk.as_ref())?.settings;
+    let files: Arc<dyn FileSystem> = match arguments.execute {
+        true => Arc::clone(disk),
+        false => Arc::new(Overlay::new(Arc::clone(disk))),
+    };
+    let _locks = lock_all(&files, &settings)?;
+    let env = Env::system();
+    let mut repair = Repair { arguments, settings, files, env, out, damaged: 0, repaired: 0 };
+    let ran = repair.all();
+    // What was found and done goes before the error.
+    repair.out.flush()?;
+    ran
+}
+
+impl RepairArguments {
+    fn choice(&self) -> Option<Choice> {
+        let truncate = self.truncate.then_some(Choice::Truncate);
+        truncate.or(self.drop_damaged.then_some(Choice::DropDamaged))
+    }
+
+    /// The choices whose consequences are shown.
+    fn shown(&self) -> Vec<Choice> {
+        self.choice().map_or(vec![Choice::DropDamaged, Choice::Truncate], |choice| vec![choice])
+    }
+
+    fn selects(&self, partition: &str) -> bool {
+        self.partitions.is_empty() || self.partitions.iter().any(|named| named == partition)
+    }
+}
+
+impl Choice {
+    fn flag(self) -> &'static str {
+        match self {
+            Self::DropDamaged => "--drop-damaged",
+            Self::Truncate => "--truncate",
+        }
+    }
+}
+
+impl Repair<'_> {
+    fn all(&mut self) -> Result<(), CommandError> {
+        if self.metadata_log()? {
+            self.partitions()?;
+        }
+        let (damaged, repaired) = (self.damaged, self.repaired);
+        match (damaged, self.arguments.execute) {
+            (0, _) => self.line("No damage was found. Nothing was changed."),
+            (_, false) => self.line(&format!(
+                "Damaged logs: {damaged}. This was a dry run and nothing was changed: add --execute \
+                 to one of the choices."
+            )),
+            (_, true) if repaired == damaged => self.line(&format!("Repaired logs: {repaired}.")),
+            (_, true) => Err(CommandError::Failed(format!(
+                "{repaired} of {damaged} damaged logs were repaired; see above for the others"
+            ))),
+        }
+    }
+
+    fn line(&mut self, text: &str) -> Result<(), CommandError> {
+        match writeln!(self.out, "{}", printable(text)) {
+            // A reader that has gone must not stop a repair halfway, with exit code 0.
+            Err(error) if self.arguments.execute && error.kind() == io::ErrorKind::BrokenPipe => {
+                Ok(())
+            }
+            written => Ok(written?),
+        }
+    }
+
+    fn begin(&mut self, path: &Path) -> Result<(), CommandError> {
+        self.damaged += 1;
+        self.line(&format!("{}:", path.display()))
+    }
+
+    /// Reports how the repair of one log has ended; true if it succeeded.
+    fn end(&mut self, saved: io::Result<Vec<PathBuf>>) -> Result<bool, CommandError> {
+        match saved {
+            Ok(saved) => {
+                self.repaired += 1;
+                for path in saved {
+                    self.line(&format!("  saved {}", path.display()))?;
+                }
+                self.line("  repaired").map(|()| true)
+            }
+            Err(error) => self
+                .line(&format!("  the repair failed and can be repeated: {error}"))
+                .map(|()| false),
+        }
+    }
+}
+
+/// `offsets 20 to 20, 35 to 39`, both ends included.
+fn offsets(ranges: &[Range<Offset>]) -> String {
+    let text = |range: &Range<Offset>| format!("{} to {}", range.start, range.end.plus(-1));
+    match ranges {
+        [] => "nothing".to_owned(),
+        _ => format!("offsets {}", ranges.iter().map(text).collect::<Vec<_>>().join(", ")),
+    }
+}
+
+/// The lock of a log directory. A lock file that was not there before is removed again.
+struct DirectoryLock {
+    created: Option<(Arc<dyn FileSystem>, PathBuf)>,
+    _lock: Box<dyn FileLock>,
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        if let Some((files, path)) = &self.created {
+            // One that stays does no harm.
+            let _ = files.remove_if_there(path);
+        }
+    }
+}
+
+fn lock_all(
+    files: &Arc<dyn FileSystem>,
+    settings: &BrokerSettings,
+) -> Result<Vec<DirectoryLock>, CommandError> {
+    let mut directories: Vec<_> =
+        settings.log_dirs.iter().chain([&settings.metadata_log_dir]).collect();
+    directories.sort();
+    directories.dedup();
+    let lock = |directory: &PathBuf| {
+        let path = directory.join(LOCK_FILE);
+        let is_new = matches!(files.stat(&path), Ok(None));
+        let lock = files.lock(&path).map_err(|error| {
+            CommandError::Failed(format!("{error}: repair works on a stopped node only"))
+        })?;
+        Ok(DirectoryLock { created: is_new.then(|| (Arc::clone(files), path)), _lock: lock })
+    };
+    directories.into_iter().map(lock).collect()
+}

@@ -1,0 +1,88 @@
+//! A stopped node as `check` and `repair` see it: its directories, and the damage in its logs.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+
+use super::CommandError;
+use super::arguments::{BrokerArguments, key_and_value};
+use crate::app::{StartError, Understanding};
+use crate::broker::StoredLog;
+use crate::config::{BrokerSettings, Loaded};
+use crate::env::{Env, FileSystem, Overlay};
+use crate::log::repair::{Survey, survey};
+use crate::storage::METADATA_DIRECTORY;
+
+/// Which node.
+#[derive(Clone, Debug, Args)]
+pub(super) struct NodeArguments {
+    /// The log directories of one node; those of the configuration unless given
+    #[arg(value_name = "DIR")]
+    directories: Vec<PathBuf>,
+    /// The same as DIR; may be repeated
+    #[arg(long, value_name = "DIR")]
+    data_dir: Vec<PathBuf>,
+    /// Kafka's server.properties
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// One setting; may be repeated
+    #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(super) set: Vec<(String, String)>,
+}
+
+impl NodeArguments {
+    /// The node's settings. All of its log directories must exist.
+    pub(super) fn load(&self, files: &dyn FileSystem) -> Result<Loaded, CommandError> {
+        let exists = |path: &PathBuf| files.stat(path).is_ok_and(|stat| stat.is_some());
+        let mut set = self.set.clone();
+        if self.named().next().is_some() {
+            let text = |path: &PathBuf| path.to_string_lossy().into_owned();
+            let metadata = self.named().find(|path| exists(&path.join(METADATA_DIRECTORY)));
+            set.push(("log.dirs".to_owned(), self.named().map(text).collect::<Vec<_>>().join(",")));
+            set.extend(metadata.map(|path| ("metadata.log.dir".to_owned(), text(path))));
+        }
+        let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
+        let loaded = arguments.load(files).map_err(|e| CommandError::Usage(e.to_string()))?;
+        if let Some(missing) = loaded.settings.log_dirs.iter().find(|path| !exists(path)) {
+            let text = format!("{} does not exist, or cannot be read", missing.display());
+            return Err(CommandError::Failed(text));
+        }
+        Ok(loaded)
+    }
+
+    /// Reads the directories as a start does. Of those named on the command line, one may turn out
+    /// to hold nothing but the metadata.
+    pub(super) fn understand(
+        &self,
+        env: &Env,
+        mut settings: BrokerSettings,
+    ) -> Result<Understanding, StartError> {
+        let understanding = Understanding::read(env, settings.clone())?;
+        if self.named().next().is_none() || !understanding.has_metadata_where_no_logs_are() {
+            return Ok(understanding);
+        }
+        // Let go of its locks first.
+        drop(understanding);
+        settings.log_dirs.retain(|path| *path != settings.metadata_log_dir);
+        Understanding::read(env, settings)
+    }
+
+    fn named(&self) -> impl Iterator<Item = &PathBuf> {
+        self.directories.iter().chain(&self.data_dir)
+    }
+}
+
+/// Reads all of a log and changes nothing. `None` if it has no damage.
+pub(super) fn find_damage(
+    disk: &Arc<dyn FileSystem>,
+    log: &StoredLog,
+) -> io::Result<Option<Survey>> {
+    // A move that a start would finish has not got this name yet.
+    if disk.stat(&log.path)?.is_none() {
+        return Ok(None);
+    }
+    let found = survey(&Overlay::new(Arc::clone(disk)), &log.path, &log.rules)?;
+    Ok(Some(found).filter(|found| !found.findings.is_empty()))
+}

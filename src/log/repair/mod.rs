@@ -1,0 +1,133 @@
+//! Finds all damage in the log of a stopped node (`survey`) and removes it on an operator's command
+//! (`rewrite`).
+//!
+//! Lost offsets are covered by batches without records, as compaction leaves them. So the log stays
+//! contiguous, consumers skip them, and no offset is assigned twice.
+
+mod rewrite;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use super::batch::BatchHeader;
+use super::segment::{FileKind, file_name};
+use crate::types::{LeaderEpoch, Marker, Offset, ProducerId};
+
+pub(crate) use survey::survey;
+
+/// The damage in one log, and with it the plan that drops what is damaged and keeps the rest.
+#[derive(Clone, Debug)]
+pub(crate) struct Survey {
+    directory: PathBuf,
+    /// In the order of the log.
+    pub(crate) findings: Vec<Finding>,
+    /// The log end offset, before and after a repair.
+    pub(crate) end: Offset,
+    /// Base offsets and lengths.
+    segments: Vec<(Offset, u64)>,
+    /// Segments that go entirely.
+    discarded: Vec<Offset>,
+}
+
+/// One damaged or missing stretch.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding {
+    /// The offsets that it held.
+    offsets: Range<Offset>,
+    /// Producers whose transactions were open there and may have ended in it, how is unknown.
+    transactions_in_doubt: Vec<ProducerId>,
+    segment: Offset,
+    bytes: Range<u64>,
+    kind: Kind,
+    cause: String,
+    /// Of the batch before it.
+    leader_epoch: LeaderEpoch,
+    /// The markers in it whose outcome is known, by offset.
+    markers: Vec<(Offset, Marker)>,
+    /// The markers behind it that ended the transactions in doubt.
+    later_markers: Vec<(Offset, Marker)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// The records are intact, and this is their header.
+    Header(BatchHeader),
+    Invalid,
+    /// No file holds these offsets.
+    Missing,
+}
+
+impl Finding {
+    /// False if a repair restores it without loss.
+    fn loses_records(&self) -> bool {
+        !matches!(self.kind, Kind::Header(_)) && !self.offsets.is_empty()
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { offsets, bytes, cause, .. } = self;
+        let (first, last) = (offsets.start, offsets.end.plus(-1));
+        if self.kind == Kind::Missing {
+            return write!(f, "offsets {first} to {last} are missing: {cause}");
+        }
+        let file = file_name(self.segment, FileKind::Log);
+        write!(f, "{file}, bytes {} to {}", bytes.start, bytes.end - 1)?;
+        match self.kind {
+            Kind::Header(_) => write!(f, ": the header of offsets {first} to {last} is damaged"),
+            _ if offsets.is_empty() => write!(f, ": no batch, and no offset is missing"),
+            _ => write!(f, ": offsets {first} to {last} are damaged"),
+        }?;
+        write!(f, " ({cause})")
+    }
+}
+
+impl Survey {
+    /// The plan that ends the log's records at the first loss instead.
+    pub(crate) fn truncating(&self) -> Self {
+        let Some(at) = self.findings.iter().position(Finding::loses_records) else {
+            return self.clone();
+        };
+        let first = &self.findings[at];
+        let mut findings = self.findings[..at].to_vec();
+        let from = first.offsets.start;
+        let segment = self.segments.iter().find(|(base, _)| *base == first.segment);
+        if let (Kind::Invalid, Some((_, len))) = (first.kind, segment) {
+            let (bytes, offsets) = (first.bytes.start..*len, from..from);
+            let transactions_in_doubt = Vec::new();
+            findings.push(Finding { bytes, offsets, transactions_in_doubt, ..first.clone() });
+        }
+        let markers = [&first.markers[..], &first.later_markers].concat();
+        let offsets = from..self.end;
+        findings.push(Finding {
+            offsets,
+            segment: from,
+            kind: Kind::Missing,
+            markers,
+            ..first.clone()
+        });
+        let bases = self.segments.iter().map(|(base, _)| *base);
+        let discarded = bases.filter(|base| *base > first.segment).collect();
+        Self { findings, discarded, ..self.clone() }
+    }
+
+    /// The producers whose transaction the plan may leave without its marker.
+    pub(crate) fn transactions_in_doubt(&self) -> BTreeSet<ProducerId> {
+        let of_one = |finding: &Finding| {
+            let mut producers = finding.transactions_in_doubt.clone();
+            producers
+                .retain(|id| finding.markers.iter().all(|(_, ended)| ended.producer.id != *id));
+            producers
+        };
+        self.findings.iter().flat_map(of_one).collect()
+    }
+
+    /// The offsets whose records the plan gives up.
+    pub(crate) fn lost(&self) -> Vec<Range<Offset>> {
+        let lost = self.findings.iter().filter(|finding| finding.loses_records());
+        lost.map(|finding| finding.offsets.clone()).collect()
+    }
+}

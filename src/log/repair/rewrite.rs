@@ -1,0 +1,201 @@
+//! Carries out the plan of a [`Survey`].
+//!
+//! What is removed is saved first. A segment is replaced by a rename, after its offset index was
+//! removed so that the next start rebuilds its indexes. After a crash every segment is the old or
+//! the new one, and the same command finishes the repair.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{Finding, Kind, Survey};
+use crate::env::{File, FileSystem, OpenMode};
+use crate::log::batch::{
+    BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc, set_offset_and_epoch,
+};
+use crate::log::marker::build_marker;
+use crate::log::segment::{FileKind, Suffix, file_name};
+use crate::storage::quarantine;
+use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+
+const COPY_BYTES: u64 = 1 << 20;
+/// The offsets that one segment can cover.
+const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
+/// More missing offsets than this come from a damaged checkpoint or file name.
+const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
+
+impl Survey {
+    /// Makes the whole log durable and lets the next start rebuild the indexes above
+    /// `recovery_point`, so that the recovery point may be raised to its end. Blocks.
+    pub(crate) fn sync(&self, files: &dyn FileSystem, recovery_point: Offset) -> io::Result<()> {
+        let first = self.segments.partition_point(|(base, _)| *base < recovery_point);
+        for (base, _) in &self.segments[first.saturating_sub(1)..] {
+            files.open(&self.path(*base, FileKind::Log), OpenMode::ReadOnly)?.sync()?;
+            files.remove_if_there(&self.path(*base, FileKind::OffsetIndex))?;
+        }
+        files.sync_dir(&self.directory)
+    }
+
+    /// Repairs the log. Returns the files that hold what was removed. Blocks.
+    pub(crate) fn apply(&self, files: &dyn FileSystem, now: Timestamp) -> io::Result<Vec<PathBuf>> {
+        if let Some(lost) = self.lost().iter().find(|lost| span(lost) > MISSING_OFFSETS_MAX) {
+            let text =
+                format!("{} offsets cannot be missing: check the recovery point", span(lost));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        let mut saved = Vec::new();
+        for base in self.discarded.iter().rev() {
+            for kind in &FileKind::ALL[1..] {
+                files.remove_if_there(&self.path(*base, *kind))?;
+            }
+            saved.extend(quarantine::move_away(files, &self.path(*base, FileKind::Log))?);
+        }
+        for (base, len) in &self.segments {
+            let is_inside =
+                |finding: &&Finding| finding.segment == *base && finding.kind != Kind::Missing;
+            let findings: Vec<&Finding> = self.findings.iter().filter(is_inside).collect();
+            if !findings.is_empty() {
+                saved.extend(self.rewrite(files, (*base, *len), &findings, now)?);
+            }
+        }
+        for finding in self.findings.iter().filter(|finding| finding.kind == Kind::Missing) {
+            let Range { start, end } = finding.offsets;
+            for base in
+                (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new)
+            {
+                let batches =
+                    stand_ins(finding, base..end.min(base.plus(SEGMENT_OFFSETS_MAX)), now)?;
+                self.replace(files, base, |output| output.write(&batches))?;
+            }
+        }
+        Ok(saved)
+    }
+
+    fn rewrite(
+        &self,
+        files: &dyn FileSystem,
+        (base, len): (Offset, u64),
+        findings: &[&Finding],
+        now: Timestamp,
+    ) -> io::Result<Vec<PathBuf>> {
+        let path = self.path(base, FileKind::Log);
+        let mut saved = Vec::new();
+        for finding in findings {
+            saved.extend(quarantine::save(files, &path, finding.bytes.clone())?);
+        }
+        let old = files.open(&path, OpenMode::ReadOnly)?;
+        self.replace(files, base, |output| {
+            let mut position = 0;
+            for finding in findings {
+                output.copy(old.as_ref(), position..finding.bytes.start)?;
+                position = if let Kind::Header(header) = finding.kind {
+                    output.write(&encode(&header))?;
+                    finding.bytes.start + HEADER_LEN as u64
+                } else {
+                    output.write(&stand_ins(finding, finding.offsets.clone(), now)?)?;
+                    finding.bytes.end
+                };
+            }
+            output.copy(old.as_ref(), position..len)
+        })?;
+        Ok(saved)
+    }
+
+    /// Writes the `.log` at `base` under a name that a start removes, and renames it.
+    fn replace(
+        &self,
+        files: &dyn FileSystem,
+        base: Offset,
+        write: impl FnOnce(&mut Output) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let temporary =
+            self.directory.join(file_name(base, FileKind::Log) + Suffix::Cleaned.text());
+        let mut output =
+            Output { file: files.open(&temporary, OpenMode::CreateOrTruncate)?, len: 0 };
+        if let Err(error) = write(&mut output).and_then(|()| output.file.sync()) {
+            // The next start removes it otherwise.
+            let _ = files.remove_file(&temporary);
+            return Err(error);
+        }
+        files.remove_if_there(&self.path(base, FileKind::OffsetIndex))?;
+        files.sync_dir(&self.directory)?;
+        files.rename(&temporary, &self.path(base, FileKind::Log))?;
+        files.sync_dir(&self.directory)
+    }
+
+    fn path(&self, base: Offset, kind: FileKind) -> PathBuf {
+        self.directory.join(file_name(base, kind))
+    }
+}
+
+struct Output {
+    file: Arc<dyn File>,
+    len: u64,
+}
+
+impl Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, self.len)?;
+        self.len += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn copy(&mut self, from: &dyn File, bytes: Range<u64>) -> io::Result<()> {
+        for position in bytes.clone().step_by(COPY_BYTES as usize) {
+            let mut block = vec![0; COPY_BYTES.min(bytes.end - position) as usize];
+            if from.read_at(&mut block, position)? < block.len() {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            self.write(&block)?;
+        }
+        Ok(())
+    }
+}
+
+/// The batches that cover lost `offsets`: the markers that are known, and empty ones around them.
+fn stand_ins(finding: &Finding, offsets: Range<Offset>, now: Timestamp) -> io::Result<Vec<u8>> {
+    let (mut batches, mut next) = (Vec::new(), offsets.start);
+    for (offset, marker) in finding.markers.iter().filter(|(offset, _)| offsets.contains(offset)) {
+        batches.extend(empty_batch(next..*offset, finding.leader_epoch)?);
+        let mut batch = build_marker(marker, now)?;
+        set_offset_and_epoch(&mut batch, *offset, finding.leader_epoch);
+        batches.extend(batch);
+        next = offset.plus(1);
+    }
+    batches.extend(empty_batch(next..offsets.end, finding.leader_epoch)?);
+    Ok(batches)
+}
+
+/// Nothing for no offsets.
+fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Result<Vec<u8>> {
+    if offsets.is_empty() {
+        return Ok(Vec::new());
+    }
+    let header = BatchHeader {
+        base_offset: offsets.start,
+        batch_length: (HEADER_LEN - LENGTH_PREFIX) as i32,
+        partition_leader_epoch: epoch,
+        magic: MAGIC_V2,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: i32::try_from(span(&offsets) - 1).map_err(io::Error::other)?,
+        base_timestamp: Timestamp::NONE,
+        max_timestamp: Timestamp::NONE,
+        producer_id: ProducerId::NONE,
+        producer_epoch: ProducerEpoch::NONE,
+        base_sequence: -1,
+        records_count: 0,
+    };
+    Ok(encode(&BatchHeader { crc: compute_crc(&encode(&header)), ..header }).to_vec())
+}
+
+fn encode(header: &BatchHeader) -> [u8; HEADER_LEN] {
+    let mut bytes = [0; HEADER_LEN];
+    header.write(&mut bytes);
+    bytes
+}
+
+fn span(offsets: &Range<Offset>) -> i64 {
+    offsets.end.get().saturating_sub(offsets.start.get())
+}

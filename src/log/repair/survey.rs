@@ -1,0 +1,299 @@
+//! Reads every batch of a log and lists what is damaged. A torn tail, which a start truncates by
+//! itself, is not listed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Finding, Kind, Survey};
+use crate::env::{File, FileSystem, OpenMode};
+use crate::log::batch::BatchHeader;
+use crate::log::batch_reader::BatchReader;
+use crate::log::damage::{DamageRules, bases_of};
+use crate::log::format::aborted_index;
+use crate::log::marker::read_marker;
+use crate::log::scan::StoredBatch;
+use crate::log::scan::resync::{BadRange, examine};
+use crate::log::segment::{FileKind, file_name};
+use crate::log::sweep::finish_replacements;
+use crate::types::{
+    LeaderEpoch, Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
+    TransactionVersion,
+};
+
+/// The size of a transaction marker.
+const MARKER_BYTES: u64 = 78;
+/// A leader epoch further above that of the batch before it was damaged with the rest of its header.
+const EPOCH_STEP_MAX: i32 = 1 << 16;
+
+/// Surveys the log in `directory`. Like a start it first finishes an interrupted compaction, so
+/// give it an overlay to change nothing. Blocks.
+pub(crate) fn survey(
+    files: &dyn FileSystem,
+    directory: &Path,
+    rules: &DamageRules,
+) -> io::Result<Survey> {
+    let names = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
+    let names = finish_replacements(files, directory, names)?;
+    let bases: Vec<Offset> = bases_of(&names, FileKind::Log).into_iter().collect();
+    let mut surveyor = Surveyor {
+        files,
+        directory,
+        rules,
+        indexes: bases_of(&names, FileKind::OffsetIndex),
+        findings: Vec::new(),
+        first_loss: None,
+        log_end: bases.first().copied().unwrap_or(Offset::ZERO),
+        leader_epoch: LeaderEpoch::new(0),
+        open: BTreeMap::new(),
+        has_gaps: false,
+    };
+    let mut segments = Vec::new();
+    for base in &bases {
+        let stat = files.stat(&directory.join(file_name(*base, FileKind::Log)))?;
+        segments.push((*base, stat.map_or(0, |stat| stat.len_bytes)));
+    }
+    for (number, (base, len)) in segments.iter().enumerate() {
+        if !surveyor.reaches(*base)?
+            || !surveyor.segment(*base, *len, bases.get(number + 1).copied())?
+        {
+            break;
+        }
+    }
+    if !bases.is_empty() && rules.ends_early(surveyor.log_end) {
+        surveyor.missing(rules.synced_to(), "the log ends below its recovery point")?;
+    }
+    let Surveyor { findings, log_end: end, .. } = surveyor;
+    Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
+}
+
+struct Surveyor<'a> {
+    files: &'a dyn FileSystem,
+    directory: &'a Path,
+    rules: &'a DamageRules,
+    /// The bases of the offset indexes.
+    indexes: BTreeSet<Offset>,
+    findings: Vec<Finding>,
+    /// Which of them is the first that loses records.
+    first_loss: Option<usize>,
+    log_end: Offset,
+    leader_epoch: LeaderEpoch,
+    /// Producers with an open transaction.
+    open: BTreeMap<ProducerId, ProducerEpoch>,
+    /// Offsets were skipped inside a segment: the topic was once compacted.
+    has_gaps: bool,
+}
+
+impl Surveyor<'_> {
+    /// Goes on to the segment at `base`. False if a start would drop it, after a power cut.
+    fn reaches(&mut self, base: Offset) -> io::Result<bool> {
+        if base < self.log_end {
+            let text = format!(
+                "the segment {base} overlaps the one before it, which ends at offset {}: move one \
+                 of them away",
+                self.log_end
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        if base > self.log_end && self.rules.is_unexplained_gap(base) {
+            let has_index = self.indexes.range(self.log_end..base).next().is_some();
+            if !has_index && self.rules.may_be_unwritten(self.log_end) {
+                return Ok(false);
+            }
+            if has_index || !self.has_gaps || base > self.rules.synced_to() {
+                self.missing(base, "a segment is gone or has lost its end")?;
+            }
+        }
+        self.log_end = base;
+        Ok(true)
+    }
+
+    /// False if the log ends in this segment with a torn tail.
+    fn segment(&mut self, base: Offset, len: u64, next_base: Option<Offset>) -> io::Result<bool> {
+        let path = self.directory.join(file_name(base, FileKind::Log));
+        let file = self.files.open(&path, OpenMode::ReadOnly)?;
+        let mut position = 0;
+        while let Some((at, cause)) = self.valid_batches(&file, position..len, next_base)? {
+            let bad = examine(file.as_ref(), at..len, self.log_end)?;
+            if self.rules.is_torn(&bad, self.log_end, next_base) {
+                return Ok(next_base == Some(self.log_end) && !bad.hides_valid_data());
+            }
+            position = bad.bytes.end;
+            self.damaged(file.as_ref(), base, &bad, next_base, cause)?;
+        }
+        Ok(true)
+    }
+
+    /// Reads up to the first invalid batch: its position, and what is wrong with it.
+    fn valid_batches(
+        &mut self,
+        file: &Arc<dyn File>,
+        bytes: Range<u64>,
+        next_base: Option<Offset>,
+    ) -> io::Result<Option<(u64, String)>> {
+        let mut reader = BatchReader::new(Arc::clone(file), bytes.start, bytes.end);
+        while let Some((position, batch)) = reader.next()? {
+            let place = (file.as_ref(), position);
+            if let Some(defect) = self.rules.defect(place, &batch, self.log_end, next_base)? {
+                return Ok(Some((position, defect)));
+            }
+            self.valid(&batch);
+        }
+        let position = reader.position();
+        Ok((position < bytes.end).then(|| (position, "no whole batch begins here".to_owned())))
+    }
+
+    fn valid(&mut self, batch: &StoredBatch<'_>) {
+        if let Some(header) = batch.header() {
+            self.has_gaps |= header.base_offset > self.log_end;
+            self.follow(&header, batch.bytes());
+        }
+        self.log_end = batch.last_offset().plus(1);
+    }
+
+    /// Follows leader epochs and transactions.
+    fn follow(&mut self, header: &BatchHeader, batch: &[u8]) {
+        self.leader_epoch = self.leader_epoch.max(header.partition_leader_epoch);
+        let id = header.producer_id;
+        if !header.is_control() {
+            self.open.extend(header.is_transactional().then_some((id, header.producer_epoch)));
+            return;
+        }
+        self.open.remove(&id);
+        let (Some(at), Some(ended)) = (self.first_loss, read_marker(header, batch)) else { return };
+        let first = &mut self.findings[at];
+        let is_known = first.later_markers.iter().any(|(_, marker)| marker.producer.id == id);
+        if first.transactions_in_doubt.contains(&id) && !is_known {
+            let marker = marker(id, header.producer_epoch, ended.outcome);
+            first.later_markers.push((header.base_offset, marker));
+        }
+    }
+
+    fn damaged(
+        &mut self,
+        file: &dyn File,
+        segment: Offset,
+        bad: &BadRange,
+        next_base: Option<Offset>,
+        cause: String,
+    ) -> io::Result<()> {
+        let synced_to = Some(self.rules.synced_to()).filter(|synced| *synced > self.log_end);
+        let following = bad.resumes_at.or(next_base).or(synced_to);
+        let mut bytes = vec![0; MARKER_BYTES.min(bad.bytes.end - bad.bytes.start) as usize];
+        file.read_at(&mut bytes, bad.bytes.start)?;
+        if let Some(header) = bad.intact.and_then(|intact| self.restored(intact, following)) {
+            self.follow(&header, &bytes);
+            let offsets = header.base_offset..header.last_offset().plus(1);
+            self.add(self.finding(
+                segment,
+                bad.bytes.clone(),
+                offsets,
+                Kind::Header(header),
+                cause,
+            ));
+            return Ok(());
+        }
+        let offsets = self.log_end..following.unwrap_or(self.log_end).max(self.log_end);
+        let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
+        finding.markers = self.aborts_in(segment, &finding.offsets)?;
+        let len = bad.bytes.end - bad.bytes.start;
+        if finding.markers.is_empty() && len == MARKER_BYTES && finding.loses_records() {
+            finding.markers.extend(self.commit_in(&bytes).map(|marker| (self.log_end, marker)));
+        }
+        self.add(finding);
+        Ok(())
+    }
+
+    /// The header of an intact batch, if its neighbours tell its offsets.
+    fn restored(&self, intact: BatchHeader, following: Option<Offset>) -> Option<BatchHeader> {
+        let step = intact.partition_leader_epoch.get().saturating_sub(self.leader_epoch.get());
+        let intact = match (0..=EPOCH_STEP_MAX).contains(&step) {
+            true => intact,
+            false => BatchHeader { partition_leader_epoch: self.leader_epoch, ..intact },
+        };
+        let contiguous = BatchHeader { base_offset: self.log_end, ..intact };
+        match following {
+            Some(next) if contiguous.last_offset().plus(1) == next => Some(contiguous),
+            Some(next) => {
+                Some(intact).filter(|it| it.base_offset >= self.log_end && it.last_offset() < next)
+            }
+            None => Some(contiguous),
+        }
+    }
+
+    /// The transaction index is written before the marker, so it knows the aborts among `offsets`.
+    fn aborts_in(
+        &self,
+        base: Offset,
+        offsets: &Range<Offset>,
+    ) -> io::Result<Vec<(Offset, Marker)>> {
+        let path = self.directory.join(file_name(base, FileKind::TransactionIndex));
+        let bytes = self.files.read(&path)?.unwrap_or_default();
+        let entries = aborted_index::decode(&bytes, base).unwrap_or_default();
+        let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
+        let abort = lost.filter_map(|entry| {
+            let epoch = *self.open.get(&entry.producer_id)?;
+            Some((entry.last_offset, marker(entry.producer_id, epoch, Outcome::Abort)))
+        });
+        // Only the first of a producer ends the transaction that is open.
+        let mut seen = BTreeSet::new();
+        Ok(abort.filter(|(_, marker)| seen.insert(marker.producer.id)).collect())
+    }
+
+    /// A damaged marker that is no abort by the transaction index, and a commit by its own bytes.
+    fn commit_in(&self, bytes: &[u8]) -> Option<Marker> {
+        let header = BatchHeader::parse(bytes)?;
+        let epoch = *self.open.get(&header.producer_id)?;
+        let is_commit = read_marker(&header, bytes)?.outcome == Outcome::Commit;
+        is_commit.then(|| marker(header.producer_id, epoch, Outcome::Commit))
+    }
+
+    fn missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
+        let (base, offsets) = (self.log_end, self.log_end..up_to);
+        let mut finding = self.finding(base, 0..0, offsets, Kind::Missing, cause.to_owned());
+        finding.markers = self.aborts_in(base, &finding.offsets)?;
+        self.add(finding);
+        Ok(())
+    }
+
+    fn finding(
+        &self,
+        segment: Offset,
+        bytes: Range<u64>,
+        offsets: Range<Offset>,
+        kind: Kind,
+        cause: String,
+    ) -> Finding {
+        Finding {
+            offsets,
+            transactions_in_doubt: Vec::new(),
+            segment,
+            bytes,
+            kind,
+            cause,
+            leader_epoch: self.leader_epoch,
+            markers: Vec::new(),
+            later_markers: Vec::new(),
+        }
+    }
+
+    fn add(&mut self, mut finding: Finding) {
+        for (_, marker) in &finding.markers {
+            self.open.remove(&marker.producer.id);
+        }
+        if finding.loses_records() {
+            finding.transactions_in_doubt = self.open.keys().copied().collect();
+            self.first_loss.get_or_insert(self.findings.len());
+        }
+        self.log_end = finding.offsets.end;
+        self.findings.push(finding);
+    }
+}
+
+/// No coordinator is fenced by it.
+fn marker(id: ProducerId, epoch: ProducerEpoch, outcome: Outcome) -> Marker {
+    let producer = ProducerIdAndEpoch { id, epoch };
+    Marker { producer, outcome, coordinator_epoch: 0, version: TransactionVersion::default() }
+}

@@ -1,0 +1,311 @@
+//! Repairs a damaged metadata log for `highwater repair`: replays what is still valid, writes the
+//! result as a snapshot at the end of the log, and moves the old files away.
+//!
+//! The snapshot is durable before anything is moved, so after a crash the log either loads or is
+//! still refused, and the same command finishes the repair.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::control::ControlRecord;
+use super::load::{LoadError, Names, clean_shutdown, load_snapshot};
+use super::names::{SnapshotId, segment};
+use super::torn::lacks_clean_stop;
+use super::walk::{Verdict, WalkError, walk_from};
+use super::{batches, begin_segment, put_snapshot, retire_below, snapshot};
+use crate::env::{File, FileSystem, OpenMode};
+use crate::log::batch::{BatchHeader, HEADER_LEN};
+use crate::log::scan::StoredBatch;
+use crate::log::scan::resync::{BadRange, examine};
+use crate::metadata::apply::{ApplyError, ImageBuilder};
+use crate::metadata::changes::PRODUCER_ID_BLOCK;
+use crate::metadata::image::Image;
+use crate::metadata::records::{MetadataRecord, Versioned};
+use crate::storage::{CleanShutdown, quarantine};
+use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicName};
+
+/// No record is smaller. Bounds the offsets in a damaged tail that has no readable header.
+const RECORD_BYTES_MIN: u64 = 10;
+/// Assumed to be lost where nothing tells.
+const UNKNOWN_RECORDS: i64 = 10_000;
+
+/// What becomes of the valid records behind the first loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LaterRecords {
+    Keep,
+    Discard,
+}
+
+/// What can be saved of a metadata log.
+#[derive(Debug)]
+pub(crate) struct Salvage {
+    /// Each damaged or missing stretch, in words.
+    pub(crate) findings: Vec<String>,
+    /// The offsets whose records are given up. At the end of the log the range is an upper bound.
+    pub(crate) lost: Vec<Range<Offset>>,
+    /// Valid records that refer to something whose creation is lost.
+    pub(crate) orphaned_records: usize,
+    pub(crate) image: Image,
+    epoch: LeaderEpoch,
+    names: Names,
+}
+
+impl Salvage {
+    /// Reads the log in `directory`; changes nothing. Blocks.
+    pub(crate) fn read(
+        files: &dyn FileSystem,
+        directory: &Path,
+        later: LaterRecords,
+    ) -> Result<Self, LoadError> {
+        let names = Names::list(files, directory)?;
+        let base = load_snapshot(files, directory, "", &names)?;
+        let snapshot_end = base.image.end_offset;
+        let mut reader = Reader {
+            builder: ImageBuilder::new(base.image),
+            later,
+            snapshot_end,
+            next: names.segments.first().map_or(snapshot_end, |first| snapshot_end.min(*first)),
+            epoch: base.last_epoch,
+            transaction: None,
+            findings: Vec::new(),
+            lost: Vec::new(),
+            orphaned_records: 0,
+        };
+        for (number, base) in names.segments.iter().enumerate() {
+            let path = directory.join(segment(*base));
+            reader.missing_below(*base);
+            let file = files.open(&path, OpenMode::ReadOnly).map_err(failed(&path))?;
+            reader.segment(file.as_ref(), &path, names.segments.get(number + 1).copied())?;
+        }
+        if let Some(mark) = clean_shutdown(files, directory)? {
+            reader.missing_before_stop(mark);
+        }
+        reader.finish(directory, names)
+    }
+
+    /// Replaces the log by the salvaged state. Returns the files that hold the old log. Blocks.
+    pub(crate) fn apply(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        now: Timestamp,
+    ) -> io::Result<Vec<PathBuf>> {
+        let id = SnapshotId { end: self.image.end_offset, epoch: self.epoch };
+        put_snapshot(files, directory, id, &snapshot::encode(&self.image, id.epoch, now, now))?;
+        let segments = self.names.segments.iter().map(|base| segment(*base));
+        let snapshots = self.names.snapshots.iter().filter(|old| **old != id);
+        // The log no longer ends with the records of that stop.
+        files.remove_if_there(&directory.with_file_name(CleanShutdown::FILE_NAME))?;
+        directory.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
+        let mut saved = Vec::new();
+        for name in segments.chain(snapshots.map(|old| old.file_name())) {
+            saved.extend(quarantine::move_away(files, &directory.join(name))?);
+        }
+        retire_below(files, directory, id)?;
+        begin_segment(files, directory, id.end)?;
+        files.sync_dir(directory)?;
+        Ok(saved)
+    }
+}
+
+struct Reader {
+    builder: ImageBuilder,
+    later: LaterRecords,
+    snapshot_end: Offset,
+    next: Offset,
+    epoch: LeaderEpoch,
+    /// The records of the metadata transaction that is open.
+    transaction: Option<Vec<MetadataRecord>>,
+    findings: Vec<String>,
+    lost: Vec<Range<Offset>>,
+    orphaned_records: usize,
+}
+
+impl Reader {
+    fn segment(
+        &mut self,
+        file: &dyn File,
+        path: &Path,
+        next_base: Option<Offset>,
+    ) -> Result<(), LoadError> {
+        let unusable = |reason| LoadError::Unusable { path: path.to_owned(), reason };
+        let mut position = 0;
+        loop {
+            let walked = walk_from(file, position, |batch| self.batch(batch));
+            let walked = walked.map_err(|error| match error {
+                WalkError::Io(source) => failed(path)(source),
+                WalkError::Fatal(reason) => unusable(reason),
+            })?;
+            let Some(damage) = walked.damage else { return Ok(()) };
+            let rest = walked.good_bytes..walked.file_bytes;
+            let bad = examine(file, rest, self.next).map_err(failed(path))?;
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let (first, last) = (bad.bytes.start, bad.bytes.end - 1);
+            self.findings.push(format!("{name}, bytes {first} to {last}: {damage}"));
+            match bad.intact {
+                Some(header) => {
+                    let bytes = self.restore(file, &bad, header).map_err(failed(path))?;
+                    let batch = StoredBatch::first(&bytes).expect("its length was corrected");
+                    self.replay(&batch).map_err(unusable)?;
+                }
+                None => self.lose_below(bad.resumes_at.or(next_base).unwrap_or(self.end_of(&bad))),
+            }
+            position = bad.bytes.end;
+        }
+    }
+
+    /// An intact batch with its header corrected.
+    fn restore(&self, file: &dyn File, bad: &BadRange, header: BatchHeader) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; header.size()];
+        file.read_at(&mut bytes, bad.bytes.start)?;
+        let head = bytes.first_chunk_mut::<HEADER_LEN>().expect("an intact batch has a header");
+        BatchHeader { base_offset: self.next, ..header }.write(head);
+        Ok(bytes)
+    }
+
+    /// Where a damaged tail has ended at most.
+    fn end_of(&self, bad: &BadRange) -> Offset {
+        let most = ((bad.bytes.end - bad.bytes.start) / RECORD_BYTES_MIN).max(1) as i64;
+        let confirmed =
+            |header: &BatchHeader| header.records_count == header.last_offset_delta.wrapping_add(1);
+        let count = bad.framed().filter(confirmed).map(|header| i64::from(header.records_count));
+        self.next.plus(count.unwrap_or(most).clamp(1, most))
+    }
+
+    fn batch(&mut self, batch: &StoredBatch<'_>) -> Verdict<String> {
+        if let Err(damage) = batch.verify() {
+            return Verdict::Damaged(damage.to_string());
+        }
+        let Some(header) = batch.header().filter(|header| header.base_offset == self.next) else {
+            return Verdict::Damaged(format!("no batch at offset {} begins here", self.next));
+        };
+        // Every start writes the epoch to `quorum-state` soon, so a batch is at most a few ahead.
+        let epoch = header.partition_leader_epoch;
+        if epoch.get() <= self.epoch.get().saturating_add(1024) {
+            self.epoch = self.epoch.max(epoch);
+        }
+        self.replay(batch).map_or_else(Verdict::Fatal, |()| Verdict::Good)
+    }
+
+    fn replay(&mut self, batch: &StoredBatch<'_>) -> Result<(), String> {
+        let base = std::mem::replace(&mut self.next, batch.last_offset().plus(1));
+        let is_discarded = self.later == LaterRecords::Discard && !self.lost.is_empty();
+        if base < self.snapshot_end || is_discarded {
+            return Ok(());
+        }
+        let unreadable = |error: &dyn std::fmt::Display| format!("at offset {base}: {error}");
+        let is_control = batch.header().is_some_and(|header| header.is_control());
+        for record in batches::records(batch).map_err(|e| unreadable(&e))? {
+            let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+            if is_control {
+                let record = ControlRecord::decode(key, value).map_err(|e| unreadable(&e))?;
+                self.builder.apply_control(record);
+            } else {
+                self.record(Versioned::decode(value).map_err(|e| unreadable(&e))?.record);
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, record: MetadataRecord) {
+        match (record, &mut self.transaction) {
+            (MetadataRecord::BeginTransaction { .. }, open) => *open = Some(Vec::new()),
+            (MetadataRecord::AbortTransaction { .. }, open) => *open = None,
+            (MetadataRecord::EndTransaction, _) => self.commit(),
+            (record, Some(pending)) => pending.push(record),
+            (record, None) => self.apply(&record),
+        }
+    }
+
+    fn commit(&mut self) {
+        self.transaction.take().unwrap_or_default().iter().for_each(|record| self.apply(record));
+    }
+
+    fn apply(&mut self, record: &MetadataRecord) {
+        let is_applicable = match record {
+            // If the name is taken, the deletion of its earlier topic was lost.
+            MetadataRecord::Topic(topic) => TopicName::new(&topic.name)
+                .ok()
+                .and_then(|name| self.builder.topic_id(&name))
+                .is_none_or(|old| self.builder.apply(&MetadataRecord::RemoveTopic(old)).is_ok()),
+            MetadataRecord::Partition(partition) => {
+                self.builder.partition_count(partition.topic_id).is_some_and(|count| {
+                    usize::try_from(partition.partition.get()).is_ok_and(|at| at <= count)
+                })
+            }
+            _ => true,
+        };
+        // A record that refers to something unknown is refused before it changes anything.
+        if !is_applicable || self.builder.apply(record).is_err() {
+            self.orphaned_records += 1;
+        }
+    }
+
+    /// A log that was shortened to the end of a batch does not tell how much it has lost.
+    fn missing_before_stop(&mut self, mark: CleanShutdown) {
+        if self.findings.is_empty() && lacks_clean_stop(self.builder.image_but_topics(), mark) {
+            let next = self.next;
+            self.findings.push(format!("an unknown number of offsets from {next} on is missing"));
+            let reached = next.max(Offset::new(mark.broker_epoch.unwrap_or(0)));
+            self.lose_below(reached.plus(UNKNOWN_RECORDS));
+        }
+    }
+
+    fn missing_below(&mut self, offset: Offset) {
+        let next = self.next;
+        if next < offset {
+            self.findings.push(format!("offsets {next} to {} are missing", offset.plus(-1)));
+            self.lose_below(offset);
+        }
+    }
+
+    fn lose_below(&mut self, offset: Offset) {
+        let lost = self.next.max(self.snapshot_end)..offset;
+        if !lost.is_empty() {
+            self.lost.push(lost);
+            // Its end may be lost, and it must not swallow everything that follows.
+            if self.later == LaterRecords::Keep {
+                self.commit();
+            }
+        }
+        self.next = self.next.max(offset);
+    }
+
+    fn finish(mut self, directory: &Path, names: Names) -> Result<Salvage, LoadError> {
+        let end = self.next.max(self.snapshot_end);
+        if let (LaterRecords::Discard, Some(first)) = (self.later, self.lost.first()) {
+            self.lost = Vec::from([first.start..end]);
+        }
+        let count = self.lost.iter().map(|lost| lost.end.get() - lost.start.get()).sum();
+        let image = self.builder.finish(end).and_then(|image| skip_ahead(image, count));
+        let image = image.map_err(|error| LoadError::Unusable {
+            path: directory.to_owned(),
+            reason: format!("{error}; restore the directory from a backup"),
+        })?;
+        let Self { findings, lost, orphaned_records, epoch, .. } = self;
+        Ok(Salvage { findings, lost, orphaned_records, image, epoch, names })
+    }
+}
+
+/// Each lost record may have raised a leader epoch or given out a block of producer ids. Neither
+/// may be used a second time.
+fn skip_ahead(mut image: Image, lost_records: i64) -> Result<Image, ApplyError> {
+    let ids = lost_records.saturating_mul(PRODUCER_ID_BLOCK);
+    image.next_producer_id = ProducerId::new(image.next_producer_id.get().saturating_add(ids));
+    let epochs = lost_records.min(1 << 20) as i32;
+    let (records, end) = (snapshot::records_of(&image), image.end_offset);
+    let mut builder = ImageBuilder::new(image);
+    for Versioned { record, .. } in records {
+        if let MetadataRecord::Partition(mut partition) = record {
+            partition.leader_epoch =
+                LeaderEpoch::new(partition.leader_epoch.get().saturating_add(epochs));
+            builder.apply(&MetadataRecord::Partition(partition))?;
+        }
+    }
+    builder.finish(end)
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> LoadError + '_ {
+    move |source| LoadError::Io { path: path.to_owned(), source }
+}

@@ -1,0 +1,73 @@
+//! Tells the torn tail of the metadata log from damage (`docs/decisions/14-damaged-logs.md`).
+//!
+//! Every append is synced before the next begins, so only the last one can be torn. It may consist
+//! of several batches, which share their timestamp and leader epoch.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::walk::{Verdict, WalkError, walk_from};
+use crate::env::File;
+use crate::log::batch::{BatchHeader, HEADER_LEN};
+use crate::log::scan::resync::{BadRange, examine};
+use crate::metadata::image::Image;
+use crate::storage::CleanShutdown;
+
+/// The first invalid bytes of a segment.
+#[derive(Debug)]
+pub(super) struct Tail {
+    pub(super) path: PathBuf,
+    pub(super) bad: BadRange,
+    /// What is wrong with them.
+    pub(super) damage: String,
+}
+
+/// True if everything from `bad` on can be what a crash has left of one append. Blocks.
+pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool> {
+    // A header is whole unless it reaches into the next sector.
+    let is_header_whole = bad.bytes.start % 512 + HEADER_LEN as u64 <= 512;
+    let stamp = |header: BatchHeader| (header.max_timestamp, header.partition_leader_epoch);
+    let mut append = bad.header.filter(|_| is_header_whole).map(stamp);
+    let mut bad = bad.clone();
+    while bad.hides_valid_data() {
+        let (true, Some(mut next)) = (bad.looks_unwritten, bad.resumes_at) else {
+            return Ok(bad.looks_unwritten);
+        };
+        let walked = walk_from(file, bad.bytes.end, |batch| {
+            let Some(header) = batch.header().filter(|_| batch.verify().is_ok()) else {
+                return Verdict::Damaged(String::new());
+            };
+            next = header.last_offset().plus(1);
+            let is_same_append = *append.get_or_insert(stamp(header)) == stamp(header);
+            if is_same_append { Verdict::Good } else { Verdict::Fatal(()) }
+        });
+        match walked {
+            Ok(walked) if walked.damage.is_none() => break,
+            Ok(walked) => bad = examine(file, walked.good_bytes..walked.file_bytes, next)?,
+            Err(WalkError::Fatal(())) => return Ok(false),
+            Err(WalkError::Io(error)) => return Err(error),
+        }
+    }
+    Ok(true)
+}
+
+/// True if `tail` is no batch, and `image`, which ends before it, has the shutdown that `mark`
+/// tells of: then it was added later, and nothing is lost with it.
+pub(super) fn follows_clean_stop(tail: &Tail, image: &Image, mark: CleanShutdown) -> bool {
+    let has_stopped = image.brokers.values().any(|broker| {
+        Some(broker.broker_epoch) == mark.broker_epoch
+            && broker.fenced
+            && broker.in_controlled_shutdown
+    });
+    has_stopped && tail.bad.header.is_none() && !tail.bad.hides_valid_data()
+}
+
+/// True if the log has lost its end: Highwater fences its registration before it writes `mark`.
+/// Kafka does not always.
+pub(super) fn lacks_clean_stop(image: &Image, mark: CleanShutdown) -> bool {
+    let Some(epoch) = mark.broker_epoch else { return false };
+    let mut ours = image.brokers.values().filter(|broker| broker.is_by_highwater());
+    ours.any(|broker| {
+        broker.broker_epoch < epoch || (broker.broker_epoch == epoch && !broker.fenced)
+    })
+}

@@ -1,0 +1,66 @@
+//! Evidence that the page cache has outlived the previous run, so that no write of it can be
+//! missing (`docs/decisions/14-damaged-logs.md`).
+//!
+//! It is the content of the log directory's `.lock`, which Kafka ignores and a clean stop removes:
+//! one line, `highwater-boot 1 <the kernel's boot id>`. It is never synced. Any other content means
+//! that nothing is known, so a failure here only makes recovery assume a power cut.
+
+use std::io;
+use std::path::Path;
+
+use super::log_directory::LOCK_FILE;
+use crate::env::{FileSystem, OpenMode};
+
+/// True if the mark was set since the machine last booted, and not cleared.
+pub(crate) fn is_current(files: &dyn FileSystem, directory: &Path) -> bool {
+    files.boot_id().is_some_and(|id| {
+        files.read(&directory.join(LOCK_FILE)).is_ok_and(|found| found == Some(encode(&id)))
+    })
+}
+
+/// To be called once no log of the directory awaits recovery.
+pub(crate) fn set(files: &dyn FileSystem, directory: &Path) {
+    if let Some(id) = files.boot_id() {
+        let _ = write(files, directory, &encode(&id));
+    }
+}
+
+/// To be called when a write or sync has failed: the kernel may have dropped dirty pages.
+pub(crate) fn clear(files: &dyn FileSystem, directory: &Path) {
+    if files.boot_id().is_some() {
+        let _ = write(files, directory, &[]);
+    }
+}
+
+fn write(files: &dyn FileSystem, directory: &Path, content: &[u8]) -> io::Result<()> {
+    let file = files.open(&directory.join(LOCK_FILE), OpenMode::Existing)?;
+    file.write_all_at(content, 0)?;
+    file.set_len(content.len() as u64)
+}
+
+fn encode(boot_id: &str) -> Vec<u8> {
+    format!("highwater-boot 1 {boot_id}\n").into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::env::{Disk, Overlay};
+
+    const VERSION_1: &[u8] = b"highwater-boot 1 0f8e3c1a-5b7d-4e29-9c46-d2a1b0e7f358\n";
+
+    #[test]
+    fn only_a_mark_of_this_boot_counts_and_only_until_it_is_cleared() {
+        assert_eq!(encode("0f8e3c1a-5b7d-4e29-9c46-d2a1b0e7f358"), VERSION_1);
+        let (files, directory) = (Overlay::new(Arc::new(Disk)), Path::new("/in-memory"));
+        let lock = files.open(&directory.join(LOCK_FILE), OpenMode::CreateNew).unwrap();
+        lock.write_all_at(VERSION_1, 0).unwrap();
+        assert!(!is_current(&files, directory));
+        set(&files, directory);
+        assert!(is_current(&files, directory));
+        clear(&files, directory);
+        assert!(!is_current(&files, directory));
+    }
+}

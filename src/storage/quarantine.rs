@@ -1,0 +1,112 @@
+//! Keeps what recovery or `highwater repair` takes out of a log.
+//!
+//! It goes into plain files beside the partition directories, where Kafka ignores names that it
+//! does not know: `highwater-cut.<partition>.<base of the segment>.<position of the first byte>`.
+//! Nothing reads or removes them; an operator may.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::NAME_LENGTH_MAX;
+use crate::env::{File, FileSystem, OpenMode};
+
+const PREFIX: &str = "highwater-cut.";
+const COPY_BYTES: u64 = 1 << 20;
+
+/// Copies `bytes` of the segment file at `path` and syncs the copy. Returns where it is; `None` if
+/// they are all zeros, which are not saved. Blocks.
+pub(crate) fn save(
+    files: &dyn FileSystem,
+    path: &Path,
+    bytes: Range<u64>,
+) -> io::Result<Option<PathBuf>> {
+    let source = files.open(path, OpenMode::ReadOnly)?;
+    let target = free_name(files, path, bytes.start)?;
+    match copy(files, source.as_ref(), bytes, &target) {
+        Ok(is_created) => Ok(is_created.then_some(target)),
+        Err(error) => {
+            // A partial copy would only take space; the first error is the one to report.
+            let _ = files.remove_if_there(&target);
+            Err(error)
+        }
+    }
+}
+
+/// As [`save`] for a torn tail, which is truncated whether or not a copy can be made.
+pub(crate) fn save_torn_tail(files: &dyn FileSystem, path: &Path, bytes: Range<u64>) {
+    if let Err(error) = save(files, path, bytes) {
+        let file = path.display();
+        tracing::warn!(%file, %error, "saving the torn tail failed; truncating without a copy");
+    }
+}
+
+/// Moves a whole file out of its partition directory, which the caller syncs. Returns where it is
+/// now; `None` if it held nothing and was removed. Blocks.
+pub(crate) fn move_away(files: &dyn FileSystem, path: &Path) -> io::Result<Option<PathBuf>> {
+    let len = files.stat(path)?.map_or(0, |stat| stat.len_bytes);
+    if len == 0 {
+        return files.remove_if_there(path).map(|()| None);
+    }
+    let target = free_name(files, path, 0)?;
+    match files.rename(path, &target) {
+        Ok(()) => sync_parent(files, &target).map(|()| Some(target)),
+        // The partition directory is a link to another volume.
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+            let saved = save(files, path, 0..len)?;
+            files.remove_file(path).map(|()| saved)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn copy(
+    files: &dyn FileSystem,
+    source: &dyn File,
+    bytes: Range<u64>,
+    target: &Path,
+) -> io::Result<bool> {
+    let mut copy = None;
+    let mut buffer = vec![0; COPY_BYTES.min(bytes.end - bytes.start) as usize];
+    for position in bytes.clone().step_by(COPY_BYTES as usize) {
+        let wanted = COPY_BYTES.min(bytes.end - position) as usize;
+        let read = source.read_at(&mut buffer[..wanted], position)?;
+        if copy.is_none() && buffer[..read].iter().any(|&byte| byte != 0) {
+            copy = Some(files.open(target, OpenMode::CreateNew)?);
+        }
+        if let Some(copy) = &copy {
+            copy.write_all_at(&buffer[..read], position - bytes.start)?;
+        }
+    }
+    let Some(copy) = copy else { return Ok(false) };
+    copy.sync()?;
+    drop(copy);
+    sync_parent(files, target).map(|()| true)
+}
+
+fn sync_parent(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |parent| files.sync_dir(parent))
+}
+
+/// A name that no earlier copy has taken.
+fn free_name(files: &dyn FileSystem, path: &Path, position: u64) -> io::Result<PathBuf> {
+    let directory = path.parent().unwrap_or(path);
+    let partition = directory.file_name().unwrap_or_default().to_string_lossy();
+    let file = path.file_name().unwrap_or_default().to_string_lossy();
+    let label = format!("{}.{position}", file.trim_end_matches(".log"));
+    let mut target = directory.with_file_name(name(&partition, &label));
+    let mut attempt = 1;
+    while files.stat(&target)?.is_some() {
+        target = directory.with_file_name(name(&partition, &format!("{label}.{attempt}")));
+        attempt += 1;
+    }
+    Ok(target)
+}
+
+/// The topic is shortened to fit; the partition's number stays.
+fn name(partition: &str, label: &str) -> String {
+    let (topic, number) = partition.split_at(partition.rfind('-').unwrap_or(partition.len()));
+    let suffix = format!("{number}.{label}");
+    let kept = NAME_LENGTH_MAX.saturating_sub(PREFIX.len() + suffix.len());
+    format!("{PREFIX}{}{suffix}", &topic[..topic.floor_char_boundary(kept)])
+}

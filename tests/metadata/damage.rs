@@ -1,0 +1,125 @@
+//! The journal under holes, failed syncs and exhausted resources.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use highwater::env::{FileSystem, OpenMode};
+use highwater::metadata::journal::{self, AppendError, Journal};
+use highwater::metadata::records::{MetadataRecord, Versioned};
+use highwater::metadata::{FoundMetadata, Serving, Understood};
+use highwater::types::{BrokerId, LeaderEpoch, Timestamp};
+
+use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+
+const DIRECTORY: &str = "/data/__cluster_metadata-0";
+const EMFILE: i32 = 24;
+const ENOSPC: i32 = 28;
+
+fn log() -> PathBuf {
+    format!("{DIRECTORY}/{:020}.log", 0).into()
+}
+
+fn resume(disk: &SimulatedDisk) -> Journal {
+    let loaded = journal::load(disk, Path::new(DIRECTORY), "").unwrap();
+    Journal::resume(Arc::new(disk.clone()), DIRECTORY.into(), loaded, LeaderEpoch::new(1)).unwrap()
+}
+
+/// One append of so many batches of one record.
+fn append(journal: &mut Journal, batches: usize, time: i64) -> Result<(), AppendError> {
+    let mut writer = journal.writer(Timestamp::new(time));
+    let value = Versioned { version: 0, record: MetadataRecord::NoOp }.encode();
+    (0..batches).for_each(|_| writer.data(std::slice::from_ref(&value)));
+    journal.append(&writer, Timestamp::new(time))
+}
+
+/// The end offset that a start would continue at, or why it is refused.
+fn start(disk: &SimulatedDisk) -> Result<i64, String> {
+    let serving = Serving {
+        node_id: BrokerId::new(1),
+        metadata_directory: None,
+        log_directories: vec![None],
+    };
+    let found =
+        FoundMetadata { directory: "/data".into(), cluster_id: None, serving, partition: None };
+    let understood = Understood::read(disk, &found).map_err(|error| error.to_string())?;
+    Ok(understood.image().end_offset.get())
+}
+
+fn overwrite(disk: &SimulatedDisk, position: u64, bytes: &[u8]) {
+    disk.open(&log(), OpenMode::Existing).unwrap().write_all_at(bytes, position).unwrap();
+}
+
+#[test]
+fn a_hole_is_a_torn_tail_only_in_the_last_append() {
+    let disk = SimulatedDisk::new();
+    let mut journal = resume(&disk);
+    append(&mut journal, 1, 1).unwrap();
+    let batch_bytes = disk.read(&log()).unwrap().unwrap().len();
+    append(&mut journal, 30, 2).unwrap();
+    let later = disk.copy();
+    append(&mut resume(&later), 1, 3).unwrap();
+    for disk in [&disk, &later] {
+        overwrite(disk, 512, &[0; 512]);
+    }
+    let refusal = start(&later).unwrap_err();
+    assert!(refusal.contains("valid batches follow") && refusal.contains("repair"), "{refusal}");
+
+    let kept = 512 / batch_bytes;
+    assert_eq!(start(&disk), Ok(kept as i64));
+    let before = disk.read(&log()).unwrap().unwrap();
+    resume(&disk);
+    let copy = format!("/data/highwater-cut.__cluster_metadata-0.{:020}.{}", 0, kept * batch_bytes);
+    assert_eq!(disk.read(Path::new(&copy)).unwrap().unwrap(), before[kept * batch_bytes..]);
+}
+
+#[test]
+fn nothing_is_torn_after_a_clean_stop() {
+    let disk = SimulatedDisk::new();
+    append(&mut resume(&disk), 3, 1).unwrap();
+    let mark = disk.open(Path::new("/data/.kafka_cleanshutdown"), OpenMode::CreateNew).unwrap();
+    mark.write_all_at(br#"{"version":0,"brokerEpoch":2}"#, 0).unwrap();
+    assert_eq!(start(&disk), Ok(3));
+    let file = disk.open(&log(), OpenMode::Existing).unwrap();
+    file.set_len(file.len().unwrap() - 1).unwrap();
+    assert!(start(&disk).unwrap_err().contains("stopped cleanly"));
+}
+
+#[test]
+fn a_start_does_not_trust_pages_that_a_failed_sync_has_left() {
+    let disk = SimulatedDisk::new();
+    let mut journal = resume(&disk);
+    append(&mut journal, 1, 1).unwrap();
+    let mut unsynced = journal.writer(Timestamp::new(2));
+    unsynced.data(&[Versioned { version: 0, record: MetadataRecord::NoOp }.encode()]);
+    let file = disk.open(&log(), OpenMode::Existing).unwrap();
+    file.write_all_at(unsynced.bytes(), file.len().unwrap()).unwrap();
+    disk.fail_next_sync(&log());
+    file.sync().unwrap_err();
+    assert_eq!(start(&disk.restarted()), Ok(1));
+}
+
+#[test]
+fn a_sync_without_space_refuses_one_append_only() {
+    let disk = SimulatedDisk::new();
+    let mut journal = resume(&disk);
+    disk.break_at(Some(Fault { what: Touch::Sync, after: 0, lasting: false, errno: ENOSPC }));
+    assert!(matches!(append(&mut journal, 3, 1), Err(AppendError::NoRoom(_))));
+    append(&mut journal, 1, 2).unwrap();
+    assert_eq!(start(&disk.crashed(1)), Ok(1));
+}
+
+#[test]
+fn a_roll_without_descriptors_leaves_a_log_that_loads() {
+    for after in 0..2 {
+        let disk = SimulatedDisk::new();
+        let mut journal = resume(&disk);
+        append(&mut journal, 1, 1).unwrap();
+        disk.break_at(Some(Fault { what: Touch::Open, after, lasting: true, errno: EMFILE }));
+        journal.begin_after_snapshot().unwrap_err();
+        disk.break_at(None);
+        append(&mut journal, 1, 2).unwrap();
+        for seed in 0..8 {
+            assert_eq!(start(&disk.crashed(seed)), Ok(2), "{after}, seed {seed}");
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! `highwater repair`: what it shows, what it changes, and a power cut at any of its steps.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use highwater::broker::Lookup;
+use highwater::cli::{CommandError, CommandLine};
+use highwater::env::{Disk, FileSystem, ManualClock, OpenMode};
+use highwater::log::scan::scan;
+use highwater::log::{Isolation, LogView};
+use highwater::types::{Outcome, Timestamp, TransactionVersion};
+
+use crate::support::broker::{Life, Node, now};
+use crate::support::consumer::consume;
+use crate::support::contents::everything;
+use crate::support::faulty_files::Faults;
+use crate::support::golden::Golden;
+use crate::support::serving::{open_all, serve};
+use crate::support::simulated_disk::SimulatedDisk;
+use crate::support::transactions::Producer;
+
+const METADATA: &str = "__cluster_metadata-0";
+
+fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<(), CommandError>) {
+    let line = CommandLine::try_parse_from(&[&["highwater"], words].concat()).unwrap();
+    let mut out = Vec::new();
+    // The commands bring a runtime of their own.
+    let ran = std::thread::scope(|threads| {
+        let command = line.command.unwrap();
+        threads.spawn(|| command.run_with_repair_disk(disk, &mut out)).join().unwrap()
+    });
+    (String::from_utf8(out).unwrap(), ran)
+}
+
+/// A stopped node on a simulated disk.
+struct Stopped {
+    node: Node,
+    disk: SimulatedDisk,
+}
+
+impl Stopped {
+    fn new() -> Self {
+        let disk = SimulatedDisk::new();
+        let node = Node::on(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
+        node.directories.are_spoilt();
+        Self { node, disk }
+    }
+
+    /// Offsets 0 to 11 of `t-0` in segments of four batches, not stopped yet.
+    async fn with_records() -> (Self, Life) {
+        let stopped = Self::new();
+        let life = stopped.node.start();
+        life.create("t", 1, &[("internal.segment.bytes", "320")]);
+        for number in 0..12 {
+            life.send_value("t", &format!("value {number:02}")).await;
+        }
+        (stopped, life)
+    }
+
+    fn use_disk(&mut self, disk: SimulatedDisk) {
+        self.node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
+        self.disk = disk;
+    }
+
+    fn segment(&self, partition: &str, base: i64) -> PathBuf {
+        self.node.path().join(format!("{partition}/{base:020}.log"))
+    }
+
+    /// Flips a bit in byte `at` of the batch number `batch` of a segment.
+    fn flip(&self, path: &Path, batch: usize, at: usize) {
+        let bytes = self.disk.read(path).unwrap().unwrap();
+        let position = scan(&bytes).nth(batch).unwrap().0 + at;
+        let file = self.disk.open(path, OpenMode::Existing).unwrap();
+        file.write_all_at(&[bytes[position] ^ 0x10], position as u64).unwrap();
+        file.sync().unwrap();
+    }
+
+    fn repair(&self, more: &[&str]) -> String {
+        let words = ["repair", "--data-dir", self.node.path().to_str().unwrap()];
+        let (text, ran) = run(Arc::new(self.disk.clone()), &[&words, more].concat());
+        ran.unwrap_or_else(|error| panic!("{error}\n{text}"));
+        text
+    }
+
+    fn files(&self) -> Vec<(PathBuf, Option<Vec<u8>>)> {
+        let all = self.disk.all_files().into_iter();
+        all.map(|path| (path.clone(), self.disk.read(&path).unwrap())).collect()
+    }
+
+    /// The offsets that hold a record, and the one that the next record gets.
+    async fn served(&self) -> (Vec<i64>, i64) {
+        let life = self.node.start();
+        let offsets = consume(&view(&life).unwrap(), Isolation::ReadCommitted).offsets;
+        let next = life.send_value("t", "next").await.get();
+        life.stop().await;
+        assert!(self.repair(&[]).contains("No damage"));
+        (offsets, next)
+    }
+}
+
+fn view(life: &Life) -> Option<Arc<LogView>> {
+    match life.find("t", 0) {
+        Lookup::Open(partition) => Some(partition.ends().view),
+        Lookup::Closed(closed) => closed.open().ok().map(|partition| partition.ends().view),
+        Lookup::Unknown => panic!("the topic is lost"),
+    }
+}
+
+fn all_but(lost: std::ops::Range<i64>) -> (Vec<i64>, i64) {
+    ((0..12).filter(|offset| !lost.contains(offset)).collect(), 12)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_names_the_lost_offsets_and_each_choice_loses_just_those() {
+    let (mut stopped, life) = Stopped::with_records().await;
+    life.stop().await;
+    stopped.flip(&stopped.segment("t-0", 4), 1, 70);
+    let (damaged, before) = (stopped.disk.copy(), stopped.files());
+    let shown = stopped.repair(&[]);
+    assert!(shown.contains("--drop-damaged loses offsets 5 to 5;"), "{shown}");
+    assert!(shown.contains("--truncate loses offsets 5 to 11;"), "{shown}");
+    stopped.repair(&["--truncate"]);
+    assert!(stopped.files() == before);
+    for (choice, lost, copies) in [("--drop-damaged", 5..6, 1), ("--truncate", 5..12, 2)] {
+        stopped.use_disk(damaged.copy());
+        stopped.repair(&[choice, "--execute"]);
+        assert_eq!(stopped.node.names("highwater-cut.t-0").len(), copies);
+        assert_eq!(stopped.served().await, all_but(lost));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_base_offset_length_or_magic_is_restored_without_loss() {
+    let (mut stopped, life) = Stopped::with_records().await;
+    life.stop().await;
+    let whole = stopped.disk.copy();
+    for (base, batch) in [(0, 0), (4, 3), (8, 1), (8, 3)] {
+        for at in [0, 2, 7, 8, 11, 16] {
+            stopped.use_disk(whole.copy());
+            let path = stopped.segment("t-0", base);
+            stopped.flip(&path, batch, at);
+            let shown = stopped.repair(&["--drop-damaged", "--execute"]);
+            assert!(shown.contains("loses nothing"), "{base} {batch} {at}: {shown}");
+            assert!(stopped.disk.read(&path).unwrap() == whole.read(&path).unwrap());
+        }
+    }
+    assert_eq!(stopped.served().await, all_but(0..0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_segments_keep_the_partition_offline_and_their_offsets_unused() {
+    let (mut stopped, life) = Stopped::with_records().await;
+    life.stop().await;
+    let whole = stopped.disk.copy();
+    for (base, lost) in [(4, 4..8), (8, 8..12)] {
+        stopped.use_disk(whole.copy());
+        stopped.disk.remove_file(&stopped.segment("t-0", base)).unwrap();
+        let life = stopped.node.start();
+        assert!(view(&life).is_none());
+        life.stop().await;
+        stopped.repair(&["--drop-damaged", "--execute"]);
+        assert_eq!(stopped.served().await, all_but(lost));
+    }
+    for (more, next) in [(&[][..], 12), (&["--partition", "t-0", "--next-offset", "90"], 90)] {
+        stopped.use_disk(whole.copy());
+        stopped.disk.remove_dir_all(&stopped.node.path().join("t-0")).unwrap();
+        stopped.repair(&[&["--recreate", "--execute"], more].concat());
+        assert_eq!(stopped.served().await, (Vec::new(), next));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
+    let (mut stopped, life) = Stopped::with_records().await;
+    life.crash().await;
+    stopped.disk.write_back_all();
+    // The offset delta: the partition is offline until it is repaired.
+    stopped.flip(&stopped.segment("t-0", 0), 2, 26);
+    let damaged = stopped.disk.copy();
+    for (choice, lost) in [("--drop-damaged", 2..3), ("--truncate", 2..12)] {
+        for changes in 0.. {
+            stopped.use_disk(damaged.copy());
+            stopped.disk.cut_power_at(changes);
+            stopped.repair(&[choice, "--execute"]);
+            let Some(left) = stopped.disk.when_power_went(changes as u64) else { break };
+            stopped.use_disk(left);
+            let life = stopped.node.start();
+            assert!(view(&life).is_none_or(|view| view.log_end.get() == 12), "{choice} {changes}");
+            life.stop().await;
+            stopped.repair(&[choice, "--execute"]);
+            assert_eq!(stopped.served().await, all_but(lost.clone()), "{choice} {changes}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
+    let mut stopped = Stopped::new();
+    let life = stopped.node.start();
+    life.create("t", 1, &[]);
+    let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+    // Records at 0, 2, 4 and 6, each followed by its marker.
+    for outcome in [Outcome::Abort, Outcome::Commit, Outcome::Abort, Outcome::Commit] {
+        producer.send(&life).await.unwrap();
+        producer.end(&life, outcome).await;
+    }
+    life.stop().await;
+    let whole = stopped.disk.copy();
+    for (marker, choice, committed) in [
+        (1, "--drop-damaged", &[2, 6][..]),
+        (3, "--drop-damaged", &[2, 6]),
+        (5, "--truncate", &[2]),
+    ] {
+        stopped.use_disk(whole.copy());
+        stopped.flip(&stopped.segment("t-0", 0), marker, 30);
+        stopped.repair(&[choice, "--execute"]);
+        let (offsets, next) = stopped.served().await;
+        assert_eq!(offsets, committed, "marker {marker}");
+        // The coordinator may repeat the last marker.
+        assert!(next >= 8, "marker {marker}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_metadata_log_loses_only_the_change_that_is_damaged() {
+    let mut stopped = Stopped::new();
+    let life = stopped.node.start();
+    for topic in ["before", "damaged", "later"] {
+        life.create(topic, 1, &[]);
+        life.send_value(topic, topic).await;
+    }
+    let given = life.broker.metadata.allocate_producer_ids().unwrap();
+    life.stop().await;
+    let path = stopped.segment(METADATA, 0);
+    let bytes = stopped.disk.read(&path).unwrap().unwrap();
+    let creates = |batch: &[u8]| batch.windows(7).any(|text| text == b"damaged");
+    stopped.flip(&path, scan(&bytes).take_while(|(_, batch)| !creates(batch.bytes())).count(), 70);
+    let damaged = stopped.disk.copy();
+    let refusal = stopped.node.begin().err().unwrap().to_string();
+    assert!(refusal.contains("highwater repair"), "{refusal}");
+    assert!(stopped.repair(&[]).contains("damaged-0 is not in the metadata"));
+    assert!(stopped.disk.read(&path).unwrap() == damaged.read(&path).unwrap());
+    for (choice, kept) in
+        [("--drop-damaged", &["before", "later"][..]), ("--truncate", &["before"])]
+    {
+        for changes in 0.. {
+            stopped.use_disk(damaged.copy());
+            stopped.disk.cut_power_at(changes);
+            stopped.repair(&[choice, "--execute"]);
+            let Some(left) = stopped.disk.when_power_went(changes as u64) else { break };
+            stopped.use_disk(left);
+            stopped.repair(&[choice, "--execute"]);
+            let life = stopped.node.start();
+            assert_eq!(life.broker.metadata.image().topics.len(), kept.len(), "{choice} {changes}");
+            for topic in kept {
+                assert_eq!(life.values(topic, 0, 0).await, [(0, (*topic).to_owned())]);
+            }
+            assert!(life.broker.metadata.allocate_producer_ids().unwrap().first > given.first);
+            life.stop().await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_metadata_log_without_the_records_of_its_clean_stop_is_refused_until_repaired() {
+    let (stopped, life) = Stopped::with_records().await;
+    life.stop().await;
+    let path = stopped.segment(METADATA, 0);
+    let last = scan(&stopped.disk.read(&path).unwrap().unwrap()).last().unwrap().0;
+    stopped.disk.open(&path, OpenMode::Existing).unwrap().set_len(last as u64).unwrap();
+    assert!(stopped.node.begin().is_err());
+    stopped.repair(&["--drop-damaged", "--execute"]);
+    assert_eq!(stopped.served().await, all_but(0..0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_escapes_control_characters_in_names() {
+    let node = Node::new();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    let mut producer = Producer::begin(&life, "a\x1b[2J\nb", TransactionVersion::V2).await;
+    producer.send(&life).await.unwrap();
+    life.stop().await;
+    let (text, _) = run(Arc::new(Disk), &["check", node.path().to_str().unwrap()]);
+    assert!(text.contains("[2J\\nb") && !text.contains('\x1b'), "{text:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_directories_of_kafka_are_served_whole_after_a_repair() {
+    for fixture in ["torn-4.4", "torn-after-clean-stop-4.4"] {
+        let golden = Golden::unpack(fixture, "data.tar.gz");
+        let root = golden.root().to_str().unwrap();
+        let commit = golden.directory("__consumer_offsets-0").join(format!("{:020}.log", 0));
+        let mut bytes = std::fs::read(&commit).unwrap();
+        bytes[70] ^= 1;
+        std::fs::write(&commit, bytes).unwrap();
+        let before = everything(golden.root());
+        let (shown, _) = run(Arc::new(Disk), &["repair", root]);
+        assert!(shown.contains("__consumer_offsets-0:"), "{shown}");
+        assert!(everything(golden.root()) == before);
+
+        let all = ["repair", root, "--drop-damaged", "--recreate", "--execute"];
+        let (text, ran) = run(Arc::new(Disk), &all);
+        assert!(ran.is_ok(), "{ran:?}: {text}");
+        let check = ["check", "--data-dir", root, "-s", "highwater.allow.unenforced.acls=true"];
+        let (text, ran) = run(Arc::new(Disk), &check);
+        assert!(ran.is_ok(), "{fixture}: {text}");
+
+        let running = serve(golden.root()).await;
+        assert_eq!(open_all(&running), Vec::<String>::new());
+        let refusal = run(Arc::new(Disk), &all).1.unwrap_err().to_string();
+        assert!(refusal.contains("stopped node only"), "{refusal}");
+        running.stop().await.unwrap();
+    }
+}
+
+/// The zeros look like a write that a power cut has lost, but the machine never went down.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hole_above_the_recovery_point_is_damage_if_the_machine_has_not_rebooted() {
+    let other = tempfile::TempDir::new().unwrap();
+    let running = serve(other.path()).await;
+    let mark = std::fs::read(other.path().join(".lock")).unwrap();
+    running.stop().await.unwrap();
+
+    let golden = Golden::unpack("killed-4.4", "data.tar.gz");
+    let log = golden.last_log("idempotent-0").unwrap();
+    let mut bytes = std::fs::read(&log).unwrap();
+    bytes[4096..4608].fill(0);
+    std::fs::write(&log, bytes).unwrap();
+    let repair = ["repair", golden.root().to_str().unwrap()];
+    assert!(run(Arc::new(Disk), &repair).0.contains("No damage"));
+    std::fs::write(golden.root().join(".lock"), mark).unwrap();
+    assert!(run(Arc::new(Disk), &repair).0.contains("idempotent-0:"));
+    let running = serve(golden.root()).await;
+    assert_eq!(open_all(&running).len(), 1);
+    running.stop().await.unwrap();
+}
