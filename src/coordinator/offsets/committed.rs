@@ -211,26 +211,27 @@ impl CommittedOffsets {
         self.topics.keys()
     }
 
-    /// The groups and partitions with committed offsets of a topic, as its records name it.
-    pub(super) fn of_topic(
-        &self,
-        topic: &TopicName,
-        id: TopicId,
-    ) -> impl Iterator<Item = (GroupId, PartitionIndex)> {
+    /// The groups and partitions with committed offsets of the topics that `is_wanted` selects, in
+    /// one pass over all groups.
+    pub(super) fn of_topics<'a>(
+        &'a self,
+        is_wanted: &'a impl Fn(&TopicName, TopicId) -> bool,
+    ) -> impl Iterator<Item = (GroupId, &'a TopicName, PartitionIndex)> {
         let unpacked = self.unpacked.iter().flat_map(move |(group, offsets)| {
-            let at = offsets.find(topic, id).ok();
-            let partitions = at.into_iter().flat_map(|at| &offsets.topics[at].partitions);
-            partitions.map(move |offset| (group.clone(), offset.partition))
+            let topics = offsets.topics.iter().filter(move |it| is_wanted(&it.topic, it.id));
+            topics.flat_map(move |topic| {
+                topic.partitions.iter().map(move |at| (group.clone(), &topic.topic, at.partition))
+            })
         });
         let packed = self.packed.iter().flat_map(move |(group, packed)| {
             let mut shared: Option<GroupId> = None;
-            let offsets = self.topics.unpack(packed);
-            offsets
-                .filter(move |at| at.topic_id == id && at.topic == topic)
-                .map(move |at| (shared.get_or_insert_with(|| group.into()).clone(), at.partition))
+            let offsets =
+                self.topics.unpack(packed).filter(move |at| is_wanted(at.topic, at.topic_id));
+            offsets.map(move |at| {
+                (shared.get_or_insert_with(|| group.into()).clone(), at.topic, at.partition)
+            })
         });
-        let is_used = self.topics.contains(&(topic.clone(), id));
-        is_used.then(|| unpacked.chain(packed)).into_iter().flatten()
+        unpacked.chain(packed)
     }
 
     fn put(

@@ -117,39 +117,37 @@ pub(in crate::coordinator) fn go_on(shard: &mut Groups, turn: &mut GroupTurn<'_>
 }
 
 fn delete_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
-    let mut room = RECORDS_PER_TURN;
-    while let Some((topic, id)) = shard.deletions.topics.first() {
-        let doomed = of_topic(turn, topic, *id, room);
-        for (group, partition) in &doomed {
-            turn.write(tombstone(group, topic, *partition));
-        }
-        shard.metrics.group_offset_deletions.add(doomed.len() as u64);
-        if doomed.len() == room {
-            // There may be more.
-            return turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
-        }
-        room -= doomed.len();
-        shard.deletions.topics.pop_first();
+    if shard.deletions.topics.is_empty() {
+        return;
+    }
+    let doomed = of_deleted_topics(&shard.deletions, turn);
+    for (group, topic, partition) in &doomed {
+        turn.write(tombstone(group, topic, *partition));
+    }
+    shard.metrics.group_offset_deletions.add(doomed.len() as u64);
+    if doomed.len() == RECORDS_PER_TURN {
+        // There may be more.
+        turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
+    } else {
+        shard.deletions.topics.clear();
     }
 }
 
-/// Offsets of a topic, those of open transactions too; no more than `most`.
-fn of_topic(
+/// Offsets of topics that are gone, those of open transactions too; as many as one turn deletes.
+fn of_deleted_topics(
+    deletions: &Deletions,
     turn: &GroupTurn<'_>,
-    topic: &TopicName,
-    id: TopicId,
-    most: usize,
-) -> BTreeSet<(GroupId, PartitionIndex)> {
+) -> BTreeSet<(GroupId, TopicName, PartitionIndex)> {
     let offsets = &turn.hard().offsets;
-    let committed = offsets.of_topic(topic, id);
-    let pending = offsets.pending().all().filter(|(_, name, of, _)| (*name, *of) == (topic, id));
-    let pending = pending.map(|(group, _, _, at)| (group.clone(), at));
+    let is_deleted = |topic: &TopicName, id| deletions.is_deleted(topic, id);
+    let pending = offsets.pending().all().filter(|(_, topic, id, _)| is_deleted(topic, *id));
+    let pending = pending.map(|(group, topic, _, at)| (group.clone(), topic, at));
     let mut doomed = BTreeSet::new();
-    for offset in committed.chain(pending) {
-        if doomed.len() == most {
+    for (group, topic, partition) in offsets.of_topics(&is_deleted).chain(pending) {
+        if doomed.len() == RECORDS_PER_TURN {
             break;
         }
-        doomed.insert(offset);
+        doomed.insert((group, topic.clone(), partition));
     }
     doomed
 }

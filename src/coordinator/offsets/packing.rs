@@ -60,10 +60,6 @@ impl TopicTable {
         }
     }
 
-    pub(super) fn contains(&self, key: &TopicKey) -> bool {
-        self.uses.contains_key(key)
-    }
-
     pub(super) fn keys(&self) -> impl Iterator<Item = &TopicKey> {
         self.uses.keys()
     }

@@ -3,7 +3,8 @@
 //! A log refuses what comes from an older life of a producer, and a shard whose log refuses something is thrown away: so the
 //! shard refuses it first. Soft state, made of what the log knows when the shard is read, and of everything written since. It
 //! may know more than the log, whose memory ends earlier, never less: but for a time after `producer.id.expiration.ms` was raised, when
-//! a shard that a log has refused learns of it by being read again.
+//! a shard that a log has refused learns of it by being read again. The same holds for silent producers that were forgotten
+//! early because many new ones came; their commits are still checked by the coordinator of transactions.
 
 use std::collections::HashMap;
 
@@ -21,10 +22,16 @@ const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 /// A producer, its place in the map included.
 const PRODUCER_BYTES: usize = 48;
 
+/// Silent producers are also forgotten whenever so many new ones have come, so that used-once
+/// transactional ids cannot fill the memory of groups.
+const NEW_PRODUCERS_PER_SWEEP: usize = 2_048;
+
 /// Producers of a shard.
 #[derive(Debug, Default)]
 pub struct KnownProducers {
     by_id: HashMap<ProducerId, KnownProducer>,
+    /// Their number after the last sweep or load.
+    swept_len: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +74,7 @@ impl KnownProducers {
             let known = KnownProducer { epoch, coordinator_epoch, in_transaction, was_heard: true };
             self.by_id.insert(producer.id, known);
         }
+        self.swept_len = self.by_id.len();
     }
 
     /// About how many bytes they take.
@@ -123,11 +131,16 @@ impl KnownProducers {
         let known =
             KnownProducer { epoch, coordinator_epoch, in_transaction: false, was_heard: true };
         self.by_id.insert(marker.producer.id, known);
+        if self.by_id.len() >= self.swept_len + NEW_PRODUCERS_PER_SWEEP {
+            self.forget_silent();
+        }
     }
 
     /// Forgets producers that were not heard of since the last look and have no transaction open.
     fn forget_silent(&mut self) {
         self.by_id.retain(|_, known| std::mem::take(&mut known.was_heard) || known.in_transaction);
+        self.by_id.shrink_to(self.by_id.len() + NEW_PRODUCERS_PER_SWEEP);
+        self.swept_len = self.by_id.len();
     }
 
     fn known(&mut self, id: ProducerId) -> &mut KnownProducer {

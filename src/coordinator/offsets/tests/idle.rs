@@ -87,3 +87,24 @@ fn packed_groups_expire_with_their_retention_and_not_before() {
     assert!(stepper.log.compacted().is_empty());
     assert_eq!(stepper.state_bytes(), 0);
 }
+
+#[test]
+fn used_once_transactional_producers_take_bounded_memory_of_groups() {
+    use crate::types::{Outcome, TransactionVersion};
+    let mut stepper = stepper();
+    stepper.topic("t", 1);
+    let open = transactional::producer(0, 0);
+    assert_eq!(
+        transactional::commit_in(&mut stepper, 3, transactional::request(open, "g", 0, 5)),
+        [0]
+    );
+    for id in 1..20_000 {
+        let producer = transactional::producer(id, 0);
+        let marker = transactional::marker(producer, Outcome::Abort, TransactionVersion::V1);
+        transactional::end(&mut stepper, marker).unwrap();
+    }
+    assert!(stepper.state_bytes() < 5_000 * 48, "{}", stepper.state_bytes());
+    let still_open = call(3, transactional::request(open, "g", 0, 6));
+    stepper.ask(GroupCommand::CommitInTransaction(still_open));
+    assert!(stepper.errands.is_empty(), "an open transaction is not forgotten");
+}
