@@ -181,3 +181,24 @@ async fn a_shard_that_cannot_be_loaded_is_named_by_the_readiness_probe() {
     std::fs::write(&segment, &bytes).unwrap();
     life.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_new_producers_at_once_than_a_block_has_ids_are_all_admitted() {
+    let node = Node {
+        settings: settings(&[("transaction.state.log.num.partitions", "2")]),
+        ..Node::new()
+    };
+    let life = node.start();
+    life.broker.ensure_transaction_topic().finish().await.unwrap();
+    let init = |number: usize| {
+        let id = number.to_string();
+        let asked =
+            InitProducer { id: id.as_str().into(), timeout_ms: 60_000, current: None, version: 4 };
+        life.broker.transaction_call(&id, TransactionCommand::InitProducer(asked))
+    };
+    for reply in (0..1_100).map(init).collect::<Vec<_>>() {
+        let reply = reply.await;
+        assert!(matches!(reply, Ok(TransactionReply::InitProducer(Ok(_)))), "{reply:?}");
+    }
+    life.stop().await;
+}

@@ -20,14 +20,17 @@ use super::step::{BoxFuture, Step};
 use crate::coordinator::runtime::Coordinator;
 pub use crate::coordinator::transactions::TRANSACTION_VERSION;
 use crate::coordinator::transactions::{
-    Partitions, ProducerIdSource, TransactionCommand, TransactionError, TransactionReply,
-    TransactionSettings, Transactions,
+    InitProducer, Partitions, ProducerIdSource, TransactionCommand, TransactionError,
+    TransactionReply, TransactionSettings, Transactions,
 };
 use crate::observe::CoordinatorOf;
 use crate::types::PartitionIndex;
 
 /// Where transactional ids and their transactions are kept (Kafka's `Topic.TRANSACTION_STATE_TOPIC_NAME`).
 pub const TRANSACTION_STATE: &str = "__transaction_state";
+
+/// How often InitProducerId waits for a new block of producer ids before the client must retry.
+const PRODUCER_ID_RETRIES_MAX: usize = 8;
 
 impl Coordinated for Transactions {
     const TOPIC: &'static str = TRANSACTION_STATE;
@@ -74,7 +77,39 @@ impl Broker {
         id: &str,
         command: TransactionCommand,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
-        self.call_shard_of::<Transactions>(id, command)
+        match command {
+            TransactionCommand::InitProducer(asked) => self.init_producer(id, asked),
+            command => self.call_shard_of::<Transactions>(id, command),
+        }
+    }
+
+    /// A shard cannot wait for the next block of producer ids, so a request that finds the block used
+    /// up by those queued before it is sent again.
+    fn init_producer(
+        self: &Arc<Self>,
+        id: &str,
+        asked: InitProducer,
+    ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
+        let (broker, id) = (Arc::clone(self), id.to_owned());
+        let send = move |broker: &Arc<Self>| {
+            broker
+                .call_shard_of::<Transactions>(&id, TransactionCommand::InitProducer(asked.clone()))
+        };
+        let first = send(self);
+        Box::pin(async move {
+            let mut reply = first.await?;
+            for _ in 0..PRODUCER_ID_RETRIES_MAX {
+                let lacked_id = matches!(
+                    reply,
+                    TransactionReply::InitProducer(Err(TransactionError::NotAvailable))
+                );
+                if !lacked_id || broker.ensure_producer_ids().finish().await.is_err() {
+                    break;
+                }
+                reply = send(&broker).await?;
+            }
+            Ok(reply)
+        })
     }
 
     /// Sends a command to every shard that has a log; the answers in order of the shards.

@@ -12,7 +12,7 @@ use crate::types::Offset;
 
 impl<M: Machine> Shard<M> {
     /// Reads the log on the blocking pool; `None` if it cannot be read, which has been logged.
-    pub(super) async fn read(self: &Arc<Self>) -> Option<State<M>> {
+    pub(super) async fn read(self: &Arc<Self>) -> Option<Box<State<M>>> {
         if !self.log().exists() {
             return Some(self.state(Replay::default()));
         }
@@ -55,10 +55,10 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    fn state(&self, replay: Replay<M>) -> State<M> {
+    fn state(&self, replay: Replay<M>) -> Box<State<M>> {
         let mut machine = (self.world.parts.machine)();
         machine.restore_producers(&replay.producers);
-        State {
+        Box::new(State {
             machine,
             hard: replay.hard,
             timers: Timers::new(),
@@ -67,7 +67,7 @@ impl<M: Machine> Shard<M> {
             image_end: Offset::ZERO,
             written: None,
             memory: self.world.parts.memory.share(self.world.parts.coordinates, &self.state_bytes),
-        }
+        })
     }
 }
 

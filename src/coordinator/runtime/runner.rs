@@ -86,7 +86,11 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Decides everything in the burst, appends, answers. `None` if an append failed.
-    async fn work(self: &Arc<Self>, state: State<M>, mut burst: Burst<M>) -> Option<State<M>> {
+    async fn work(
+        self: &Arc<Self>,
+        state: Box<State<M>>,
+        mut burst: Burst<M>,
+    ) -> Option<Box<State<M>>> {
         let Some(state) = self.decide_all(state, &mut burst).await else {
             refuse(burst);
             return None;
@@ -100,9 +104,9 @@ impl<M: Machine> Shard<M> {
 
     async fn decide_all(
         self: &Arc<Self>,
-        mut state: State<M>,
+        mut state: Box<State<M>>,
         burst: &mut Burst<M>,
-    ) -> Option<State<M>> {
+    ) -> Option<Box<State<M>>> {
         let mut decided = Decided::default();
         let image = (self.world.parts.image)();
         let NewCoordinator { metrics, coordinates, .. } = &self.world.parts;
@@ -173,9 +177,9 @@ impl<M: Machine> Shard<M> {
     /// Appends what the turns have written and lets their answers go. `None` if the append failed.
     async fn finish(
         self: &Arc<Self>,
-        mut state: State<M>,
+        mut state: Box<State<M>>,
         decided: Decided<M>,
-    ) -> Option<State<M>> {
+    ) -> Option<Box<State<M>>> {
         let Decided { effects, turn_ends } = decided;
         let address = |(token, reply)| Some((state.waiting.remove(&token)?, reply));
         let answers: Vec<Addressed<M>> = effects.replies.into_iter().filter_map(address).collect();
@@ -270,9 +274,13 @@ async fn on_blocking_pool<T: Send + 'static>(
     }
 }
 
-fn inspect<M: Machine>(state: State<M>, inspections: Vec<Inspection<M>>, now: Now) -> State<M> {
+fn inspect<M: Machine>(
+    state: Box<State<M>>,
+    inspections: Vec<Inspection<M>>,
+    now: Now,
+) -> Box<State<M>> {
     for inspection in inspections {
-        let State { machine, hard, written, .. } = &state;
+        let State { machine, hard, written, .. } = &*state;
         inspection(Ok(ShardView { machine, hard, now, written: *written }));
     }
     state

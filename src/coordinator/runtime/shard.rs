@@ -39,7 +39,7 @@ pub(super) struct Shard<M: Machine> {
 /// What is left of a shard between two runners.
 pub(super) struct Rest<M: Machine> {
     /// `None` before it was read and after it was thrown away.
-    pub(super) state: Option<State<M>>,
+    pub(super) state: Option<Box<State<M>>>,
     /// When reading it failed, if it did.
     pub(super) failed_at: Option<Duration>,
 }
@@ -81,7 +81,7 @@ pub(super) struct Burst<M: Machine> {
     pub(super) nudges: Nudges,
 }
 
-/// A shard in memory.
+/// A shard in memory. It is passed in a box, which keeps the task of a runner small.
 pub(super) struct State<M: Machine> {
     pub(super) machine: M,
     pub(super) hard: M::Hard,
