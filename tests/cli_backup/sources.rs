@@ -157,6 +157,17 @@ fn the_log_of_a_deleted_topic_is_left_out_with_its_log_start_offset() {
 }
 
 #[test]
+fn a_configuration_with_an_authorizer_still_names_the_directories() {
+    let case = Case::new();
+    let config = case.work.path().join("server.properties");
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    fs::write(&config, format!("log.dirs={}\n{authorizer}\n", text(case.golden.root())))
+        .expect("written");
+    succeed(&["backup", text(&case.archive), "--config", text(&config)]);
+}
+
+#[test]
 fn only_the_owner_can_read_an_archive_and_its_partial_files() {
     let mode = |path: PathBuf| fs::metadata(path).expect("there").permissions().mode() & 0o777;
     let case = Case::new();

@@ -39,6 +39,7 @@ use super::CommandError;
 use super::arguments::BrokerArguments;
 use super::spoken::counted;
 use super::table::printable;
+use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::{Env, FileSystem, raise_descriptor_limit};
 
 /// The archive name that stands for standard output or input.
@@ -248,7 +249,9 @@ impl BackupArguments {
     /// As given, or as the configuration says.
     fn directories(&self, files: &dyn FileSystem) -> Result<Vec<PathBuf>, BackupError> {
         let Some(config) = &self.config else { return Ok(self.data_dir.clone()) };
-        let arguments = BrokerArguments { config: Some(config.clone()), ..Default::default() };
+        // A backup serves no clients, so an authorizer in the file is no reason to refuse it.
+        let set = vec![(ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())];
+        let arguments = BrokerArguments { config: Some(config.clone()), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(|e| BackupError::Refused(e.to_string()))?;
         let mut directories = loaded.settings.log_dirs;
         let metadata = loaded.settings.metadata_log_dir;

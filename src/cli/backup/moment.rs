@@ -38,6 +38,9 @@ use crate::types::Timestamp;
 /// How far the wall clock may deviate from the monotonic clock during an attempt.
 const CLOCK_STEP_MS_MAX: u64 = 5;
 
+/// Attempts that are made however long they take.
+const ATTEMPTS_MIN: u64 = 3;
+
 /// Why a log matters to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -115,7 +118,9 @@ pub(super) fn with_retries<T>(
         match attempt() {
             Ok(found) => return Ok(found),
             Err(AttemptError::Fatal(error)) => return Err(error),
-            Err(AttemptError::Retry { log, reason }) if env.clock.monotonic() > deadline => {
+            Err(AttemptError::Retry { log, reason })
+                if attempts >= ATTEMPTS_MIN && env.clock.monotonic() > deadline =>
+            {
                 return Err(BackupError::NoConsistentCut { log, reason, attempts });
             }
             Err(AttemptError::Retry { .. }) => {}

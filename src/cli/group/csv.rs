@@ -5,6 +5,7 @@
 //! semicolons or tabs, a header that names the columns, empty rows and columns, `#` comments.
 
 use std::collections::HashSet;
+use std::str::FromStr;
 
 use crate::cli::table::printable;
 use crate::cli::text::{LineReader, Mode};
@@ -52,25 +53,29 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
 /// the line that cannot be read.
 pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
     let (mut entries, mut seen, mut columns) = (Vec::new(), HashSet::new(), None);
+    let mut has_header = false;
     for (index, line) in text.lines().enumerate() {
         let at = |what: &str| format!("line {}: {}", index + 1, printable(what));
         let is_comment = line.trim_start().starts_with('#') && !line.starts_with(group);
         if is_comment || index == 0 && line.starts_with("sep=") && line.len() == "sep=;".len() {
             continue;
         }
-        let fields = fields(line).ok_or_else(|| at("a quote is not closed"))?;
+        let mut fields = fields(line).ok_or_else(|| at("a quote is not closed"))?;
         if fields.is_empty() {
             continue;
         }
         if let Some(named) = Columns::of_header(&fields) {
-            columns = Some(named);
+            (columns, has_header) = (Some(named), true);
             continue;
+        }
+        if !has_header && fields.len() > 3 {
+            fields.retain(|field| !field.is_empty());
         }
         // All lines have one form, so that `t,0,1,000` is not taken for a line of another group.
         columns = columns.or_else(|| Columns::of_count(fields.len()));
         let columns = columns.filter(|columns| columns.count == fields.len());
         let columns = columns.ok_or_else(|| at(EXPECTED))?;
-        let entry = columns.entry(&fields).map_err(at)?;
+        let entry = columns.entry(&fields).map_err(|what| at(&what))?;
         if columns.group.is_some_and(|column| fields[column] != group) {
             continue;
         }
@@ -97,17 +102,18 @@ impl Columns {
         Some(Self { count: fields.len(), group: column("group"), entry })
     }
 
-    fn entry(self, fields: &[String]) -> Result<Entry, &'static str> {
+    fn entry(self, fields: &[String]) -> Result<Entry, String> {
         let [topic, partition, offset] = self.entry.map(|column| fields[column].as_str());
-        let partition = number(partition).and_then(|index| i32::try_from(index).ok());
-        let partition = PartitionIndex::new(partition.ok_or("the partition is no number")?);
-        let offset = number(offset).ok_or("the offset is no number")?;
-        Ok(Entry { topic: topic.to_owned(), partition, offset })
+        let partition = PartitionIndex::new(number("partition", partition)?);
+        Ok(Entry { topic: topic.to_owned(), partition, offset: number("offset", offset)? })
     }
 }
 
-fn number(text: &str) -> Option<i64> {
-    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+/// Digits, perhaps with the `.0` that a data frame adds. `1.000` may mean a thousand.
+fn number<T: FromStr>(column: &str, text: &str) -> Result<T, String> {
+    let digits = text.strip_suffix(".0").unwrap_or(text);
+    let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
+    number.ok_or_else(|| format!("'{text:.40}' is not a valid {column}; write plain digits"))
 }
 
 /// The trimmed fields of a line, without empty columns around them; `None` if a quote stays open.
@@ -175,6 +181,7 @@ mod tests {
         for bytes in [
             &utf_16.collect::<Vec<u8>>()[..],
             b"\xef\xbb\xbft,0,5\ru,1,7\r",
+            b"t,,0.0,5.0\nu,,1.0,7.0\n",
             b"sep=;\nt;0;5\n;;\nu;1;7\n",
             b"# before the release\n t , 0 , 5 ,,\n,u,1,7",
             b"Offset,Topic,Partition,Group\n5,t,0,g\n6,t,0,other\n7,u,1,g\n",
@@ -206,11 +213,15 @@ mod tests {
             ("t,0\n", "line 1: expected topic,partition,offset"),
             ("t,0,1\ng,t,0,1,5\n", "line 2: expected topic,partition,offset"),
             ("t,0,1\nt,1,1,000\n", "line 2: expected topic,partition,offset"),
-            ("t,x,1\n", "line 1: the partition is no number"),
-            ("t,-1,1\n", "line 1: the partition is no number"),
-            ("t,99999999999,1\n", "line 1: the partition is no number"),
-            ("t,0,\n", "line 1: the offset is no number"),
-            ("t,0,-5\n", "line 1: the offset is no number"),
+            ("t,x,1\n", "line 1: 'x' is not a valid partition; write plain digits"),
+            ("t,-1,1\n", "line 1: '-1' is not a valid partition; write plain digits"),
+            (
+                "t,99999999999,1\n",
+                "line 1: '99999999999' is not a valid partition; write plain digits",
+            ),
+            ("t,0,\n", "line 1: '' is not a valid offset; write plain digits"),
+            ("t,0,-5\n", "line 1: '-5' is not a valid offset; write plain digits"),
+            ("t;0;1.000\n", "line 1: '1.000' is not a valid offset; write plain digits"),
             ("t,0,1\nt,0,2\n", "line 2: t-0 is there twice"),
             ("\"t,0,1\n", "line 1: a quote is not closed"),
         ] {

@@ -20,6 +20,9 @@ use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, CommittedOffset, Coordinated, OffsetAt, Topics};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
+/// Most bytes of `--from-file`: room for a million partitions.
+const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
 /// Which group, which partitions, and where to.
 #[derive(Debug, Args)]
 pub struct ResetArguments {
@@ -126,7 +129,9 @@ pub(super) async fn reset(
 
 fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, CommandError> {
     let name = path.display();
-    let bytes = Disk.read(path).map_err(|e| CommandError::Failed(format!("{name}: {e}")))?;
+    let bytes = Disk
+        .read_stream(path, FILE_BYTES_MAX)
+        .map_err(|e| CommandError::Failed(format!("{name}: {e}")))?;
     let bytes = bytes.ok_or_else(|| CommandError::Usage(format!("{name}: no such file")))?;
     let entries = csv::decode(&bytes).and_then(|text| csv::read(&text, group));
     let entries = entries.map_err(|what| CommandError::Usage(format!("{name}: {what}")))?;

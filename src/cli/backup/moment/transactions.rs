@@ -48,12 +48,14 @@ impl CoordinatorState {
         is_late: bool,
         wanted: &HashSet<ProducerId>,
     ) {
+        // The producer id follows the version; most records need not be decoded.
+        let id = value.and_then(|value| value.get(2..)?.first_chunk().copied());
+        let id = id.map(|id| ProducerId::new(i64::from_be_bytes(id)));
+        let Some(id) = id.filter(|id| wanted.contains(id)) else { return };
         let Ok(Some(record)) = transactions::decode(key, value) else { return };
-        let Some((transaction, _)) = record.value else { return };
-        let id = transaction.producer.id;
-        if wanted.contains(&id) && is_late {
+        if is_late {
             self.changed.insert(id);
-        } else if wanted.contains(&id) {
+        } else if let Some((transaction, _)) = record.value {
             self.at_cut.insert(id, transaction);
         }
     }
