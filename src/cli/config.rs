@@ -18,9 +18,12 @@ pub enum ConfigCommand {
     /// List settings with the values in force and where these come from
     #[command(after_help = "\
 Examples:
-  highwater config list                               all settings
-  highwater config list retention                     those with 'retention' in their name
-  highwater config list --set-only -c server.properties   what a file sets")]
+  # all settings
+  highwater config list
+  # those with 'retention' in their name
+  highwater config list retention
+  # what a file sets
+  highwater config list --set-only -c server.properties")]
     List(ListArguments),
     /// Say what one setting does, what it accepts and what is in force
     #[command(after_help = "Example:\n  highwater config explain log.retention.hours")]
