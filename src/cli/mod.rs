@@ -51,21 +51,34 @@ pub use command_line::{AnyCommand, CommandLine};
 )]
 #[command(after_help = "\
 Examples:
-  highwater                                          a broker on 127.0.0.1:9092
-  highwater --listen 0.0.0.0:9092 --data-dir /data   on all addresses, data in /data
-  highwater --config server.properties               with Kafka's own configuration file
-  highwater --set num.partitions=4                   with one setting changed
-  highwater config explain log.retention.hours       what a setting does here
-  highwater topic create orders --partitions 6       a topic on the broker that runs here
+  # a broker on 127.0.0.1:9092
+  highwater
+  # on all addresses, data in /data
+  highwater --listen 0.0.0.0:9092 --data-dir /data
+  # with Kafka's own configuration file
+  highwater --config server.properties
+  # with one setting changed
+  highwater --set num.partitions=4
+  # what a setting does here
+  highwater config explain log.retention.hours
+  # a topic on the broker that runs here
+  highwater topic create orders --partitions 6
   echo hello | highwater produce orders
   highwater consume orders
-  highwater group describe shipping                  how far the consumers are behind
-  highwater check /var/lib/kafka                     what a stopped Kafka's directory holds, before it is taken over
-  highwater dirs move orders --to /disk2/data        partitions to another log directory
-  highwater txn find-hanging                         transactions that hold consumers up for ever
-  highwater dump --verify /data                      are the files what was once written to them?
-  highwater repair /data                             damaged logs of a stopped node, and the ways to repair them
-  highwater backup all.tar.zst --data-dir /data      everything in one archive, while the broker runs")]
+  # how far the consumers are behind
+  highwater group describe shipping
+  # what a stopped Kafka's directory holds, before it is taken over
+  highwater check /var/lib/kafka
+  # partitions to another log directory
+  highwater dirs move orders --to /disk2/data
+  # transactions that hold consumers up for ever
+  highwater txn find-hanging
+  # are the files what was once written to them?
+  highwater dump --verify /data
+  # damaged logs of a stopped node, and the ways to repair them
+  highwater repair /data
+  # everything in one archive, while the broker runs
+  highwater backup all.tar.zst --data-dir /data")]
 pub struct Arguments {
     /// What to do instead of running a broker.
     #[command(subcommand)]
@@ -104,17 +117,23 @@ pub enum Command {
 It only reads, and may run beside a broker. The exit code is 1 if anything is damaged, with or without --verify.
 
 Examples:
-  highwater dump /data/orders-0                                 what the files of a partition hold
+  # what the files of a partition hold
+  highwater dump /data/orders-0
   highwater dump --records /data/orders-0/00000000000000000000.log
-  highwater dump --records --offsets 4711 /data/orders-0        the record at one offset
-  highwater dump --verify /data                                 is everything as it was written?
-  highwater dump -r --json /data/__consumer_offsets-12          commits as JSON, for jq
-  highwater dump -r /data/__cluster_metadata-0                  topics, configs, ACLs and when they changed")]
+  # the record at one offset
+  highwater dump --records --offsets 4711 /data/orders-0
+  # is everything as it was written?
+  highwater dump --verify /data
+  # commits as JSON, for jq
+  highwater dump -r --json /data/__consumer_offsets-12
+  # topics, configs, ACLs and when they changed
+  highwater dump -r /data/__cluster_metadata-0")]
     Dump(dump::DumpArguments),
     /// Write all data of a node to one archive, as of one moment, beside the running broker
     #[command(after_help = "\
-The archive is a tar file compressed with zstd: topics and ids, configs, records, producers, transactions, groups with their
-offsets, ACLs, SCRAM users and quotas. An interrupted backup goes on when the command is given again.
+The archive is a tar file compressed with zstd: topics and ids, configs, records, producers, \
+transactions, groups with their offsets, ACLs, SCRAM users and quotas. Only its owner can read it. \
+An interrupted backup resumes when the command is repeated. Run it on the broker's host.
 
 Examples:
   highwater backup orders.tar.zst --data-dir /data
@@ -130,8 +149,10 @@ goes on when the command is given again. The first start on it reads all logs an
 
 Examples:
   highwater restore orders.tar.zst --data-dir /new
-  highwater restore orders.tar.zst --data-dir /new --at 2026-05-01T14:02:00     as it was then, UTC
-  highwater --data-dir /new                          a broker on it; Apache Kafka starts on it too")]
+  # as it was then, UTC
+  highwater restore orders.tar.zst --data-dir /new --at 2026-05-01T14:02:00
+  # a broker on it; Apache Kafka starts on it too
+  highwater --data-dir /new")]
     Restore(backup::restore::RestoreArguments),
 }
 

@@ -37,6 +37,18 @@ fn the_broker_is_named_as_kafkas_tools_name_it_too() {
 }
 
 #[test]
+fn no_example_is_wrapped_on_a_terminal_of_80_columns() {
+    let mut commands = vec![Arguments::command()];
+    while let Some(command) = commands.pop() {
+        commands.extend(command.get_subcommands().cloned());
+        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        for line in help.lines().skip_while(|line| !line.starts_with("Example")) {
+            assert!(line.chars().count() < 80, "{}: {line}", command.get_name());
+        }
+    }
+}
+
+#[test]
 fn without_a_command_it_is_a_broker() {
     let line =
         ["highwater", "--listen", ":9092", "--data-dir", "d", "--set", "a.b=c=d", "--http", ":1"];

@@ -327,7 +327,7 @@ async fn a_group_that_does_not_exist_is_named() {
         ("reset-offsets g --topic orders --shift-by 1", 1),
         ("reset-offsets g --topic nothing --to-latest", 1),
         ("reset-offsets g --topic orders:5 --to-latest", 1),
-        ("reset-offsets g --topic orders --by-duration 15m", 2),
+        ("reset-offsets g --topic orders --by-duration 15x", 2),
         ("describe g --members --state", 2),
     ] {
         let error = shop.run(command).await.unwrap_err();
