@@ -34,7 +34,9 @@ const RESCAN_BYTES_MIN: u64 = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct IndexChecks {
     pub(super) preexisting: OnceLock<Preexisting>,
-    /// Positions in the preexisting part whose batch headers a reader has checked.
+    /// Bytes at the start of the segment that were neither written nor scanned in this run.
+    pub(super) unscanned_len: OnceLock<u64>,
+    /// Positions among those whose batch headers a reader has checked.
     pub(super) sound_batches: Stretch<u64>,
     /// Of the preexisting part, from the batches.
     verified_largest: OnceLock<LargestTimestamp>,

@@ -96,7 +96,9 @@ impl Segment {
     /// Compares every entry of both preexisting indexes with the batches and reports what is wrong.
     /// Blocks.
     pub(super) fn verify_indexes(&self, len: u64) -> io::Result<()> {
-        if self.checks.preexisting.get().is_none() || self.has_damaged_index() {
+        // The files of a segment that has grown since lag behind it.
+        let is_as_found = self.checks.preexisting.get().is_some_and(|found| found.len == len);
+        if !is_as_found || self.has_damaged_index() {
             return Ok(());
         }
         if let Some(kind) = self.first_wrong_index(len)? {

@@ -18,7 +18,7 @@ use super::segment::{FileKind, SegmentFiles, SegmentList};
 use super::snapshots::{self, Batches};
 use super::tail::TailWriter;
 use super::unseen::Unseen;
-use super::view::LogView;
+use super::view::{LogView, index_gap_bytes_max};
 use crate::config::TopicSettings;
 use crate::env::{Env, File, FileSystem};
 use crate::types::{
@@ -363,6 +363,7 @@ impl Log {
             active_largest: self.active.largest,
             tail: Arc::clone(self.tail.tail()),
             may_have_gaps: self.settings.cleanup_policy.compact,
+            index_gap_bytes_max: index_gap_bytes_max(&self.settings),
             epochs: Arc::clone(&self.epochs),
         });
     }

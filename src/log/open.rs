@@ -19,7 +19,7 @@ use super::sweep;
 use super::tail::TailWriter;
 use super::tail_pool::TailPool;
 use super::unseen::Unseen;
-use super::view::LogView;
+use super::view::{LogView, index_gap_bytes_max};
 use crate::config::TopicSettings;
 use crate::env::{Env, FileSystem, is_no_room};
 use crate::types::{LeaderEpoch, Offset, TopicId};
@@ -218,6 +218,7 @@ impl Log {
                 active_largest: loaded.active.largest,
                 tail: Arc::clone(tail.tail()),
                 may_have_gaps: args.settings.cleanup_policy.compact,
+                index_gap_bytes_max: index_gap_bytes_max(&args.settings),
                 epochs: Arc::clone(&epochs),
             }),
             env: args.env,

@@ -8,6 +8,7 @@ use smallvec::{SmallVec, smallvec};
 use super::access::Access;
 use super::batch_start::{BatchStart, StartScan};
 use super::checked_scan::{CheckedScan, CorruptBatch, Gaps};
+use super::segment::FileKind;
 use super::slice::{Part, Slice};
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::env::{Cached, File};
@@ -95,7 +96,14 @@ impl LogView {
         let segment = &self.segments[number];
         let mut scan = segment.scan_from(offset, self.len_of(number), access)?;
         scan.skip_large_batches();
+        let begun_at = scan.position();
         let found = self.checked(number, scan)?.find(offset)?;
+        if let Some(Ok(batch)) = &found
+            && batch.position - begun_at > self.index_gap_bytes_max
+        {
+            // The index has lost entries, and every read would scan this far.
+            segment.distrust(FileKind::OffsetIndex, self.len_of(number), access)?;
+        }
         if let Some(Err(corrupt)) = &found {
             if access == Access::Cached {
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -146,8 +154,7 @@ impl LogView {
         access: Access,
     ) -> io::Result<u64> {
         let segment = &self.segments[number];
-        let unchecked =
-            start..end.min(segment.checks.preexisting.get().map_or(0, |found| found.len));
+        let unchecked = start..end.min(segment.checks.unscanned_len.get().copied().unwrap_or(0));
         if unchecked.is_empty() || segment.checks.sound_batches.covers(&unchecked) {
             return Ok(end);
         }

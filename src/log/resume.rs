@@ -69,6 +69,7 @@ impl Recovery<'_> {
         );
         let mut scan =
             StartScan::new(found.segment.files.open(FileKind::Log)?, position, found.len);
+        active.segment.set_unscanned(found.len);
         let mut next = base;
         while let Some(batch) =
             scan.next()?.filter(|batch| (next..end).contains(&batch.last_offset))

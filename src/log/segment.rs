@@ -339,6 +339,7 @@ impl Segment {
     /// Its first `len` bytes, which end at offset `end`, and their indexes are taken from disk
     /// without a scan. Readers verify what they rely on.
     pub(super) fn set_preexisting(&self, len: u64, end: Offset, has_transaction_index: bool) {
+        self.set_unscanned(len);
         if len > 0 {
             let time_entries = self.index.counts().times;
             self.checks.preexisting.get_or_init(|| Preexisting { len, end, time_entries });
@@ -352,6 +353,11 @@ impl Segment {
         } else if end > self.base {
             self.set_unindexed(end);
         }
+    }
+
+    /// Nobody has looked at the batch headers in its first `len` bytes since the log was opened.
+    pub(super) fn set_unscanned(&self, len: u64) {
+        self.checks.unscanned_len.get_or_init(|| len);
     }
 
     /// Shares what is known of the files of `other`, which this segment succeeds.

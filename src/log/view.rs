@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::epochs::Epochs;
 use super::segment::{LargestTimestamp, SegmentList};
 use super::tail::Tail;
+use crate::config::TopicSettings;
 use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 /// How far a consumer may read.
@@ -93,6 +94,15 @@ pub struct LogView {
     pub(super) epochs: Arc<Epochs>,
     /// Compaction takes records out of the middle.
     pub(super) may_have_gaps: bool,
+    /// See [`index_gap_bytes_max`].
+    pub(super) index_gap_bytes_max: u64,
+}
+
+/// More bytes between two entries than this mean that an offset index has lost some. Kafka adds one
+/// entry for all batches that a follower appends together, which is 10 MiB at most by default.
+pub(super) fn index_gap_bytes_max(settings: &TopicSettings) -> u64 {
+    let [interval, batch] = [settings.index_interval_bytes, settings.max_message_bytes];
+    u64::from(interval.unsigned_abs()) + u64::from(batch.unsigned_abs()) + (10 << 20)
 }
 
 impl LogView {

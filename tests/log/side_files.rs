@@ -249,6 +249,39 @@ fn a_batch_with_a_flipped_base_offset_or_length_is_an_error_and_is_never_served(
     }
 }
 
+#[test]
+fn a_flipped_base_offset_in_what_a_recovery_skips_is_not_served() {
+    let disk = written();
+    let file = files(&disk, "log").remove(2);
+    let mut bytes = disk.read(&file).unwrap().unwrap();
+    let (position, damaged) = scan(&bytes).nth(1).map(|(at, it)| (at, it.last_offset())).unwrap();
+    bytes[position + 6] ^= 1;
+    overwrite(&disk, &file, &bytes);
+    let start = StartMode::Unclean { recovery_point: Offset::new(SCRIPT.len() as i64) };
+    let log = open(&OpenLog { start, ..args(&disk) });
+    let read = |from| log.view().read_files(from, limit(log.view().log_end, 1 << 20));
+    assert_eq!(read(damaged.plus(-1)).unwrap().len, position);
+    assert!(read(damaged).is_err());
+}
+
+#[test]
+fn an_emptied_offset_index_of_a_large_segment_is_rebuilt() {
+    let disk = SimulatedDisk::new();
+    let args = open_args(&disk.env(1), Path::new(DIRECTORY), TopicSettings::default());
+    let (mut log, large) = (open(&args), batch(&[(&vec![0; 1 << 20], NOW.get())], None));
+    for _ in 0..13 {
+        log.append(&checked(&large), LeaderEpoch::new(0), NOW).unwrap();
+    }
+    log.close().unwrap();
+    let file = files(&disk, "index").remove(0);
+    let original = disk.read(&file).unwrap();
+    overwrite(&disk, &file, &[]);
+    let mut log = open(&args);
+    log.view().read_files(Offset::new(12), limit(log.view().log_end, 1)).unwrap();
+    log.close().unwrap();
+    assert_eq!(disk.read(&file).unwrap(), original);
+}
+
 /// A log in which `aborts` transactions are aborted while one long transaction is open.
 fn with_long_transaction(aborts: usize) -> (SimulatedDisk, OpenLog) {
     let disk = SimulatedDisk::new();
