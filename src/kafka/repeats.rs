@@ -1,4 +1,4 @@
-//! What a query names twice is answered once, in the place where it is named first.
+//! What a request names twice is answered once, in the place where it is named first.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
@@ -30,7 +30,7 @@ pub(super) fn merge<T, K: Eq + Hash>(
     }
 }
 
-/// Leaves each topic once, with each of its partitions once.
+/// Leaves each topic once, with each of its partitions once: the last entry for it counts.
 pub(super) fn merge_topics<T, P, K: Eq + Hash, Q: Eq + Hash>(
     topics: &mut Vec<T>,
     topic_key: impl Fn(&T) -> K,
@@ -39,6 +39,6 @@ pub(super) fn merge_topics<T, P, K: Eq + Hash, Q: Eq + Hash>(
 ) {
     merge(topics, topic_key, |first, mut later| partitions(first).append(partitions(&mut later)));
     for topic in topics {
-        remove(partitions(topic), &partition_key);
+        merge(partitions(topic), &partition_key, |first, later| *first = later);
     }
 }

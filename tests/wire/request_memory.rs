@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 use tokio::io::AsyncReadExt;
 
 use crate::allocations::{is_isolated, peak_bytes, reset_peak};
+use crate::broker::{TestBroker, given};
 use crate::calls::Session;
 use crate::member::text;
 use crate::peer::{Peer, framed, request};
@@ -166,11 +167,10 @@ async fn commit(session: &mut Session, group: &str, partitions: i32, metadata_by
 }
 
 async fn with_large_state(memory_bytes: usize) -> Session {
-    let mut session = Session::start_with(|settings| {
-        settings.memory_bytes = memory_bytes;
-        settings.auto_create_topics_enable = false;
-    })
-    .await;
+    // Each shard at work takes some kilobytes, which would add up to much of so small a budget.
+    let settings = [("offsets.topic.num.partitions", "2"), ("auto.create.topics.enable", "false")];
+    let broker = TestBroker::start_from(given(&settings), |it| it.memory_bytes = memory_bytes);
+    let mut session = Session::with(broker.await).await;
     session.create(LARGE, 200, &[]).await;
     commit(&mut session, LARGE, 20, 4_000).await;
     session

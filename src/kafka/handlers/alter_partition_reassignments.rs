@@ -15,16 +15,22 @@ use kafka_protocol::messages::{
 };
 
 use crate::broker::Broker;
-use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec};
+use crate::kafka::{ErrorCode, Outcome, Request, blocking, codec, repeats};
 use crate::metadata::Image;
 use crate::types::PartitionIndex;
 
 /// Answers an AlterPartitionReassignments request.
 pub fn handle(request: Request) -> Outcome {
-    let body: AlterPartitionReassignmentsRequest = match codec::decode(&request) {
+    let mut body: AlterPartitionReassignmentsRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
+    repeats::merge_topics(
+        &mut body.topics,
+        |topic| topic.name.clone(),
+        |topic| &mut topic.partitions,
+        |partition| partition.partition_index,
+    );
     let bytes = blocking::bytes_like(request.body.len());
     blocking::later_reply(request.broker, request.version, bytes, move |broker| {
         respond(broker, &body)

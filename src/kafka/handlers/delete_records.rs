@@ -11,16 +11,22 @@ use kafka_protocol::messages::delete_records_response::{
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::broker::{DeleteRecords, DeleteRecordsError, DeletedRecords};
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::{ErrorCode, Outcome, Request, codec, repeats};
 use crate::types::{Offset, PartitionIndex};
 
 /// Answers a DeleteRecords request.
 pub fn handle(request: Request) -> Outcome {
-    let body: DeleteRecordsRequest = match codec::decode(&request) {
+    let mut body: DeleteRecordsRequest = match codec::decode(&request) {
         Ok(body) => body,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
     let Request { version, broker, .. } = request;
+    repeats::merge_topics(
+        &mut body.topics,
+        |topic| topic.name.clone(),
+        |topic| &mut topic.partitions,
+        |partition| partition.partition_index,
+    );
     let mut asked = Vec::new();
     for topic in &body.topics {
         asked.extend(topic.partitions.iter().map(|partition| DeleteRecords {

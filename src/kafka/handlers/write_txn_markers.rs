@@ -13,7 +13,7 @@ use crate::broker::{MarkError, WriteMarker};
 use crate::coordinator::groups::MarkerError;
 use crate::kafka::codec::lift;
 use crate::kafka::codec::txn_markers::{self, WritableMarker};
-use crate::kafka::{ErrorCode, Outcome, Request, append_errors, transactions};
+use crate::kafka::{ErrorCode, Outcome, Request, append_errors, repeats, transactions};
 use crate::types::{self, Marker, PartitionIndex, TopicName, TopicPartition, TransactionVersion};
 
 /// Answers a WriteTxnMarkers request.
@@ -23,6 +23,10 @@ pub fn handle(request: Request) -> Outcome {
         Ok(markers) => markers,
         Err(disconnect) => return Outcome::Close(disconnect),
     };
+    for WritableMarker { marker, .. } in &mut markers {
+        let topics = &mut marker.topics;
+        repeats::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
+    }
     // Kafka's answer does not name them.
     markers.retain(|marker| marker.marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
     let written = request.broker.write_transaction_markers(markers.iter().map(asked).collect());
