@@ -47,7 +47,8 @@ impl<T: Send + 'static> Step<T> {
 pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match env::spawn_blocking(work).await {
         Ok(result) => result,
-        // Blocking work cannot be cancelled once it runs, and the runtime outlives its callers.
+        // The runtime is shutting down and drops the caller next.
+        Err(failed) if failed.is_cancelled() => std::future::pending().await,
         Err(failed) => std::panic::resume_unwind(failed.into_panic()),
     }
 }
