@@ -98,6 +98,10 @@ pub fn offsets(batch: &[u8]) -> Option<Range<i64>> {
     is_valid.then(|| base..base + i64::from((&batch[23..27]).get_i32()) + 1)
 }
 
+pub fn is_marker(batch: &[u8]) -> bool {
+    (&batch[21..]).get_i16() & CONTROL != 0
+}
+
 /// A batch of records from [`encode`], or a marker; `None` if a consumer would reject it.
 pub fn decode(batch: &[u8]) -> Option<Batch> {
     let offsets = offsets(batch)?;

@@ -23,8 +23,10 @@ pub struct World {
     pub backup: Option<(SimulatedDisk, Ledger)>,
     /// Data that the broker cannot rebuild was damaged, so it may report errors.
     pub damaged: bool,
-    /// Damage that costs records must be logged after this many warnings.
-    pub warnings_before_damage: usize,
+    /// While damage that costs records has yet to be logged: the number of warnings before it.
+    pub unreported_damage: Option<usize>,
+    /// Requests that failed and starts that were refused, under a fault or damage.
+    pub failures: usize,
     random: SeededRandom,
     last_id: i64,
 }
@@ -39,7 +41,8 @@ impl World {
             ledger,
             backup: None,
             damaged: false,
-            warnings_before_damage: 0,
+            unreported_damage: None,
+            failures: 0,
             random,
             last_id: 0,
         }
@@ -92,10 +95,11 @@ impl World {
 
     /// The progress oracle: a request may fail only under a fault.
     #[track_caller]
-    pub fn expect<T>(&self, what: impl Debug, reply: Result<T, Failure>) -> Option<T> {
+    pub fn expect<T>(&mut self, what: impl Debug, reply: Result<T, Failure>) -> Option<T> {
         if let Err(failure) = &reply {
             assert!(self.may_fail(), "{what:?} failed without a fault: {failure:?}");
             trace::detail(format_args!("{what:?}: {failure:?}"));
+            self.failures += 1;
             trace::cover("requests that failed under a fault");
         }
         reply.ok()

@@ -29,6 +29,8 @@ pub struct Partition {
     pub deleted_below: i64,
     /// Offsets that injected damage has hit.
     pub damaged: Range<i64>,
+    /// The damage has hit a marker, so after a repair its transaction may end either way.
+    pub has_lost_marker: bool,
     /// At least as many bytes as were ever appended.
     pub appended_bytes_max: i64,
     /// For each group, in the order of sending.

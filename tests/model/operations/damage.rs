@@ -2,7 +2,8 @@
 //!
 //! Derived files must be rebuilt, and the run continues on the damaged disk. Damage to primary data
 //! is an excursion: the broker may refuse to start or return errors, but whatever it serves must be
-//! right and complete except for the records that were hit. The run then returns to the intact disk.
+//! right and complete except for the records that were hit. It is repaired, and the run then
+//! returns to the intact disk.
 //!
 //! Left out, because Kafka's formats cannot reveal it: a flipped bit in a text checkpoint or in the
 //! base offset of a batch, and damage to the last batch of an internal log, which looks like a torn
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use highwater::env::FileSystem;
 
-use super::{faults, write_everywhere};
+use super::{faults, repair, write_everywhere};
 use crate::client::TopicPartition;
 use crate::node::Shutdown;
 use crate::support::simulated_disk::SimulatedDisk;
@@ -49,12 +50,21 @@ impl Damage {
     ];
 }
 
+/// The primary data that was damaged.
+#[derive(Clone, Copy, Debug)]
+pub enum Victim {
+    Log(TopicPartition),
+    Directory(TopicPartition),
+    InternalLog,
+}
+
 /// A valid batch on the disk.
 #[derive(Clone, Debug)]
 struct StoredBatch {
     file: PathBuf,
     bytes: Range<usize>,
     offsets: Range<i64>,
+    is_marker: bool,
 }
 
 pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
@@ -73,9 +83,10 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
         Damage::FlipInMetadataLog => flip_in_internal_log(world, &[METADATA_LOG]),
         Damage::FlipInCoordinatorLog => flip_in_internal_log(world, &COORDINATOR_LOGS),
     };
-    if primary.is_some() {
+    if let Some(victim) = primary {
         trace::cover("damage to primary data");
         run_damaged(world);
+        repair::run(world, victim);
         trace::detail("back on the intact disk");
         (world.node.disk, world.ledger) = intact;
         world.ledger.apply_retention(world.node.now_ms());
@@ -85,15 +96,19 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
 
 /// Twice, because the first start must not destroy the evidence of the damage.
 fn run_damaged(world: &mut World) {
+    let (failures, found_by_check) = (world.failures, repair::check(world).is_err());
     world.damaged = true;
-    world.warnings_before_damage = trace::warnings();
+    world.unreported_damage = Some(trace::warnings());
     for _ in 0..2 {
         match world.node.start() {
             Ok(()) => {
                 oracles::audit(world);
                 write_everywhere(world);
             }
-            Err(error) => trace::detail(format_args!("the start is refused: {error}")),
+            Err(error) => {
+                trace::detail(format_args!("the start is refused: {error}"));
+                world.failures += 1;
+            }
         }
         // The stop of a damaged broker may fail.
         world.node.injected.io_error = true;
@@ -101,6 +116,7 @@ fn run_damaged(world: &mut World) {
         faults::shut_down(world, shutdown.unwrap());
     }
     world.damaged = false;
+    assert!(found_by_check || world.failures == failures, "check missed damage that clients met");
 }
 
 fn flip_in_derived_file(world: &mut World) -> Option<()> {
@@ -123,37 +139,37 @@ fn lose_derived_file(world: &mut World) -> Option<()> {
     Some(())
 }
 
-fn flip_in_partition_log(world: &mut World) -> Option<()> {
+fn flip_in_partition_log(world: &mut World) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
     let batch = world.pick(&batches)?;
     flip(world, &batch.file, batch.bytes.start + BASE_OFFSET_LEN..batch.bytes.end);
     mark_damaged(world, at, batch.offsets, &batches);
-    Some(())
+    Some(Victim::Log(at))
 }
 
-fn lose_segment(world: &mut World) -> Option<()> {
+fn lose_segment(world: &mut World) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
     let file = world.pick(&batches)?.file;
     let lost: Vec<_> = batches.iter().filter(|batch| batch.file == file).collect();
     lose(world, &file);
     mark_damaged(world, at, lost.first()?.offsets.start..lost.last()?.offsets.end, &batches);
-    Some(())
+    Some(Victim::Log(at))
 }
 
 /// No record counts as hit: the partition must not be served at all.
-fn lose_partition_directory(world: &mut World) -> Option<()> {
-    let (_, batches) = pick_partition(world)?;
+fn lose_partition_directory(world: &mut World) -> Option<Victim> {
+    let (at, batches) = pick_partition(world)?;
     lose(world, batches.first()?.file.parent()?);
-    Some(())
+    Some(Victim::Directory(at))
 }
 
-fn flip_in_internal_log(world: &mut World, prefixes: &[&str]) -> Option<()> {
+fn flip_in_internal_log(world: &mut World, prefixes: &[&str]) -> Option<Victim> {
     let prefix = world.pick(prefixes)?;
     let batches = batches_in(&world.node.disk, |name| name.starts_with(prefix));
     let followed = batches.windows(2).filter(|it| it[0].file.parent() == it[1].file.parent());
     let batch = world.pick(&followed.map(|pair| &pair[0]).collect::<Vec<_>>())?;
     flip(world, &batch.file, batch.bytes.start + BASE_OFFSET_LEN..batch.bytes.end);
-    Some(())
+    Some(Victim::InternalLog)
 }
 
 fn mark_damaged(world: &mut World, at: TopicPartition, hit: Range<i64>, log: &[StoredBatch]) {
@@ -164,6 +180,8 @@ fn mark_damaged(world: &mut World, at: TopicPartition, hit: Range<i64>, log: &[S
         let previous = log.iter().rev().find(|batch| batch.offsets.end <= hit.start);
         partition.forget_from(previous.map_or(hit.start, |batch| batch.offsets.end));
     }
+    partition.has_lost_marker =
+        log.iter().any(|it| it.is_marker && hit.contains(&it.offsets.start));
     partition.damaged = hit;
 }
 
@@ -183,7 +201,8 @@ fn batches_in(disk: &SimulatedDisk, accept: impl Fn(&str) -> bool) -> Vec<Stored
         let content = disk.read(&file).unwrap().unwrap();
         batches.extend(records::split(&content).into_iter().map_while(|bytes| {
             let offsets = records::offsets(&content[bytes.clone()])?;
-            Some(StoredBatch { file: file.clone(), bytes, offsets })
+            let is_marker = records::is_marker(&content[bytes.clone()]);
+            Some(StoredBatch { file: file.clone(), bytes, offsets, is_marker })
         }));
     }
     batches

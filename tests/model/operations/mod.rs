@@ -6,6 +6,7 @@ mod damage;
 mod faults;
 mod offsets;
 mod produce;
+mod repair;
 mod topics;
 mod transactions;
 
@@ -82,7 +83,6 @@ pub fn apply(world: &mut World, operation: Operation) {
 pub fn finish(world: &mut World) {
     faults::heal(world, Shutdown::Kill);
     write_everywhere(world);
-    // Repeated, because a crash that was injected earlier may strike only now.
     faults::restart(world, Shutdown::PowerCut, None);
     write_everywhere(world);
     for client in 0..world.ledger.transactional_clients.len() {

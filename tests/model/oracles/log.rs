@@ -60,6 +60,7 @@ fn check_scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isola
         partition.durable_end = partition.durable_end.max(offset + 1);
         if let Some(number) = partition.sent[&consumed.record.id].transaction
             && isolation == Isolation::ReadCommitted
+            && !(partition.has_lost_marker && world.unreported_damage.is_none())
         {
             let outcome = if consumed.is_aborted { Outcome::Abort } else { Outcome::Commit };
             world.ledger.transactions.observe(number, outcome, &format!("{at:?} at {offset}"));
@@ -72,7 +73,7 @@ fn check_scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isola
             continue;
         }
         let sent = &partition.sent[id];
-        let was_logged = trace::warnings() > world.warnings_before_damage;
+        let was_logged = world.unreported_damage.is_none_or(|before| trace::warnings() > before);
         let Some(reason) = absence.reason(offset, sent, was_logged) else {
             panic!("{at:?}: the acknowledged record at offset {offset} is lost: {sent:?}");
         };

@@ -1,0 +1,91 @@
+//! `highwater check` and `repair` on a damaged disk. A dry run changes nothing. After a repair, even one that a
+//! power cut interrupted, the broker serves everything except what the choice gave up, without any
+//! error, and reuses no offset.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use highwater::cli::CommandLine;
+use highwater::env::FileSystem;
+
+use super::damage::Victim;
+use super::{faults, write_everywhere};
+use crate::disk_image::DiskImage;
+use crate::node::{LOG_DIRS, Shutdown};
+use crate::support::simulated_disk::SimulatedDisk;
+use crate::world::World;
+use crate::{oracles, trace};
+
+/// The broker is stopped before and after.
+pub fn run(world: &mut World, victim: Victim) {
+    let before = contents(&world.node.disk);
+    command(&world.node.disk, &[]).expect("a dry run of repair");
+    assert!(contents(&world.node.disk) == before, "a dry run of repair changed the disk");
+
+    let choice = choose(world, victim);
+    let flags: Vec<&str> = choice.split(' ').chain(["--execute"]).collect();
+    world.node.disk.cut_power_at(world.below(60));
+    command(&world.node.disk, &flags).expect("a repair");
+    let was_interrupted = world.node.has_crashed();
+    // The command must have synced what it did.
+    world.node.disk = match world.node.disk.when_power_went(world.below(1 << 30) as u64) {
+        Some(interrupted) => interrupted,
+        None => world.node.disk.crashed(world.below(1 << 30) as u64),
+    };
+    if was_interrupted {
+        trace::cover("interrupted repairs");
+        command(&world.node.disk, &flags).expect("a repeated repair");
+    }
+
+    trace::cover("repairs");
+    check(world).expect("a check after a repair");
+    world.unreported_damage = None;
+    world.node.start().expect("a start after a repair");
+    // The ledger cannot tell what remains of an internal log without one of its batches.
+    if !matches!(victim, Victim::InternalLog) {
+        oracles::audit(world);
+        write_everywhere(world);
+        faults::restart(world, Shutdown::PowerCut, None);
+        oracles::audit(world);
+    }
+    faults::shut_down(world, Shutdown::Kill);
+}
+
+/// `highwater check`; an error is exit code 1.
+pub fn check(world: &World) -> Result<String, String> {
+    DiskImage::export(&world.node.disk).run(&["check"], None)
+}
+
+/// Returns the flags, and enters in the ledger what they give up.
+fn choose(world: &mut World, victim: Victim) -> String {
+    let truncates = world.below(3) == 0;
+    let (Victim::Log(at) | Victim::Directory(at)) = victim else {
+        return "--drop-damaged".to_owned();
+    };
+    let partition = world.ledger.partition(at);
+    // A repair may skip offsets to be sure that it reuses none.
+    partition.end_max = None;
+    if matches!(victim, Victim::Directory(_)) {
+        partition.damaged = 0..partition.end_min();
+        format!("--recreate --partition {at:?} --next-offset {}", partition.end_min())
+    } else if truncates {
+        partition.damaged.end = partition.damaged.end.max(partition.end_min());
+        "--truncate --recreate".to_owned()
+    } else {
+        "--drop-damaged --recreate".to_owned()
+    }
+}
+
+fn command(disk: &SimulatedDisk, flags: &[&str]) -> Result<(), String> {
+    let line = [&["highwater", "repair"][..], &LOG_DIRS, flags].concat();
+    let command = CommandLine::try_parse_from(&line).unwrap().command.unwrap();
+    let mut output = Vec::new();
+    let outcome = command.run_with_repair_disk(Arc::new(disk.clone()), &mut output);
+    let output = String::from_utf8(output).unwrap();
+    trace::detail(format_args!("highwater repair {flags:?}: {outcome:?}\n{}", output.trim_end()));
+    outcome.map_err(|error| error.to_string())
+}
+
+fn contents(disk: &SimulatedDisk) -> Vec<(PathBuf, Option<Vec<u8>>)> {
+    disk.all_files().into_iter().map(|path| (path.clone(), disk.read(&path).unwrap())).collect()
+}
