@@ -49,7 +49,7 @@ pub(super) fn capture(
     let earlier = metadata::load(files, roots)?.image;
     let recovery_points = checkpoints(files, roots, Checkpoint::RecoveryPoint)?;
     let high_watermarks = checkpoints(files, roots, Checkpoint::HighWatermark)?;
-    let registered = registered(env, roots, &earlier)?;
+    let Registered { current, deleted } = registered(env, roots, &earlier)?;
     finder.compacted = compacted(files, roots, &earlier)?;
     let mut moment = finder.find(&mut Pins::within_limits())?;
     let log_starts = checkpoints(files, roots, Checkpoint::LogStart)?;
@@ -62,7 +62,8 @@ pub(super) fn capture(
     let ages = TopicAges { image, created };
     let written = recovery_points.iter().chain(&high_watermarks).flatten();
     let written = written.flat_map(|file| file.current(&ages)).map(|(name, _)| name.to_string());
-    let missing = missing(files, roots, &moment, (&earlier, image), written.chain(registered))?;
+    let written = written.filter(|name| !deleted.contains(name)).chain(current);
+    let missing = missing(files, roots, &moment, (&earlier, image), written)?;
     let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&ages));
     let synced = synced.map(|(name, offset)| (name.to_string(), offset)).collect();
     let log_starts = log_starts_of(&moment.logs, log_starts, &ages);
@@ -78,13 +79,23 @@ fn checkpoints(
     roots.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
 }
 
-/// The partitions of the image for which the broker has created a log.
-fn registered(env: &Env, roots: &Roots, image: &Image) -> Result<Vec<String>, BackupError> {
-    let mut names = Vec::new();
+/// The partitions for which the broker has created a log, by whether their topic still exists.
+#[derive(Debug, Default)]
+struct Registered {
+    current: HashSet<String>,
+    /// Their checkpoint entries may be left over, whatever the time of the file says.
+    deleted: HashSet<String>,
+}
+
+fn registered(env: &Env, roots: &Roots, image: &Image) -> Result<Registered, BackupError> {
+    let mut names = Registered::default();
     for root in &roots.paths {
         let entries = Manifest::load(&env.files, root).map_err(BackupError::at(root))?.entries();
-        let current = entries.into_iter().filter(|(_, id)| image.topic_by_id(*id).is_some());
-        names.extend(current.map(|(partition, _)| partition.to_string()));
+        for (partition, id) in entries {
+            let exists = image.topic_by_id(id).is_some();
+            let set = if exists { &mut names.current } else { &mut names.deleted };
+            set.insert(partition.to_string());
+        }
     }
     Ok(names)
 }
