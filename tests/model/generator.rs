@@ -2,7 +2,8 @@
 //! partitions by small numbers that they resolve when they run.
 //!
 //! Each seed switches some kinds of operation off and makes others frequent (swarm testing), which
-//! reaches states that a uniform mix would keep disturbing.
+//! reaches states that a uniform mix would keep disturbing. Odd seeds also aim faults at single
+//! operations, so that they strike in the middle of every kind.
 
 use highwater::env::{Random, SeededRandom};
 
@@ -13,6 +14,8 @@ use crate::support::simulated_disk::{Touch, below};
 
 /// Few, so that names are reused.
 pub const TOPICS: [&str; 3] = ["a", "b", "c"];
+
+const AIMED_FAULT_ONE_IN: usize = 6;
 
 type Draw = fn(&Dice) -> Operation;
 
@@ -56,6 +59,11 @@ pub fn generate(seed: u64, count: usize) -> Vec<Operation> {
     let mut heal_at = None;
     while operations.len() < count {
         let operation = dice.pick(&draws)(&dice);
+        if seed % 2 == 1 && dice.below(AIMED_FAULT_ONE_IN) == 0 {
+            let fault = Operation::Inject(dice.fault(5));
+            operations.extend([fault, operation, Operation::Heal(dice.shutdown())]);
+            continue;
+        }
         if matches!(operation, Operation::Inject(_) | Operation::Restart(_, Some(_))) {
             heal_at = heal_at.or(Some(operations.len() + 2 + dice.below(8)));
         }

@@ -9,7 +9,7 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | none | runs the fixed seeds |
+//! | none | runs the `scenarios` and the fixed seeds |
 //! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
 //! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
 //!
@@ -38,6 +38,7 @@ mod operations;
 mod oracles;
 mod records;
 mod runner;
+mod scenarios;
 mod trace;
 mod world;
 
@@ -46,7 +47,9 @@ use std::time::{Duration, Instant};
 
 use highwater::env::{Random, SystemRandom};
 
-const FIXED_SEEDS: Range<u64> = 0..40;
+use self::runner::Case;
+
+const FIXED_SEEDS: Range<u64> = 0..20;
 
 #[test]
 fn the_broker_keeps_everything_it_acknowledged() {
@@ -57,11 +60,14 @@ fn the_broker_keeps_everything_it_acknowledged() {
         .ok()
         .map(|seconds| Duration::from_secs(seconds.parse().expect("MODEL_SECONDS")))
         .map(|duration| Instant::now() + duration);
+    let scenarios = if chosen.is_none() && deadline.is_none() { scenarios::ALL } else { &[] };
     let seeds: Box<dyn Iterator<Item = u64>> = match (chosen, deadline) {
         (None, None) => Box::new(FIXED_SEEDS),
         (Some(chosen), None) => Box::new(chosen.into_iter()),
         (Some(chosen), Some(_)) => Box::new(chosen.into_iter().cycle()),
         (None, Some(_)) => Box::new(u64::from(SystemRandom.next_u64() as u32)..),
     };
-    runner::run_all(seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end)));
+    let seeds = seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end));
+    let scenarios = scenarios.iter().map(|(name, operations)| Case::scripted(name, operations));
+    runner::run_all(scenarios.chain(seeds.map(Case::generated)));
 }

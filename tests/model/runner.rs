@@ -1,40 +1,60 @@
-//! Runs seeds one after the other and reports those that fail.
+//! Runs cases one after the other and reports those that fail.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::operations::{self, Operation};
 use crate::world::World;
-use crate::{generator, operations, oracles, trace};
+use crate::{generator, oracles, trace};
 
 /// Operations generated for each seed.
 const OPERATIONS: usize = 150;
 
-/// Continues after a failing seed; panics at the end if there was one.
-pub fn run_all(seeds: impl Iterator<Item = u64>) {
+pub struct Case {
+    name: String,
+    /// Also chooses the broker's settings and what a power cut leaves.
+    seed: u64,
+    operations: Vec<Operation>,
+}
+
+impl Case {
+    pub fn generated(seed: u64) -> Self {
+        let operations = generator::generate(seed, OPERATIONS);
+        Self { name: format!("MODEL_SEED={seed}"), seed, operations }
+    }
+
+    pub fn scripted(name: &str, operations: &[Operation]) -> Self {
+        Self { name: name.to_owned(), seed: 0, operations: operations.to_vec() }
+    }
+
+    fn run(&self) {
+        let mut world = World::new(self.seed);
+        for (index, &operation) in self.operations.iter().enumerate() {
+            trace::line(format!("{index}: {operation:?}"));
+            operations::apply(&mut world, operation);
+            operations::supervise(&mut world);
+            assert!(trace::first_panic().is_none(), "a thread of the broker panicked");
+        }
+        trace::line("faults end".to_owned());
+        operations::finish(&mut world);
+        oracles::check_no_hanging_transaction(&mut world);
+    }
+}
+
+/// Continues after a failing case; panics at the end if there was one.
+pub fn run_all(cases: impl Iterator<Item = Case>) {
     trace::install();
     let (mut count, mut failures) = (0, Vec::new());
-    for seed in seeds {
+    for case in cases {
         count += 1;
         trace::clear();
-        let _ = catch_unwind(AssertUnwindSafe(|| run(seed)));
+        let _ = catch_unwind(AssertUnwindSafe(|| case.run()));
         if let Some(violation) = trace::first_panic() {
-            println!("==== seed {seed}\n{}\n==== seed {seed} failed: {violation}\n", trace::text());
-            failures.push(format!("MODEL_SEED={seed}: {violation}"));
+            let failure = format!("{} failed: {violation}", case.name);
+            println!("==== {}\n{}\n==== {failure}\n", case.name, trace::text());
+            failures.push(failure);
         }
     }
     trace::uninstall();
-    println!("{count} seeds, {} failed; coverage: {:#?}", failures.len(), trace::coverage());
-    assert!(failures.is_empty(), "failing seeds:\n{}", failures.join("\n"));
-}
-
-fn run(seed: u64) {
-    let mut world = World::new(seed);
-    for (index, operation) in generator::generate(seed, OPERATIONS).into_iter().enumerate() {
-        trace::line(format!("{index}: {operation:?}"));
-        operations::apply(&mut world, operation);
-        operations::supervise(&mut world);
-        assert!(trace::first_panic().is_none(), "a thread of the broker panicked");
-    }
-    trace::line("faults end".to_owned());
-    operations::finish(&mut world);
-    oracles::check_no_hanging_transaction(&mut world);
+    println!("{count} cases, {} failed; coverage: {:#?}", failures.len(), trace::coverage());
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }

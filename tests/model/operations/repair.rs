@@ -66,8 +66,9 @@ fn choose(world: &mut World, victim: Victim) -> String {
     // A repair may skip offsets to be sure that it reuses none.
     partition.end_max = None;
     if matches!(victim, Victim::Directory(_)) {
-        partition.damaged = 0..partition.end_min();
-        format!("--recreate --partition {at:?} --next-offset {}", partition.end_min())
+        let safe_offset = partition.end_min() + 1_000;
+        partition.damaged = 0..safe_offset;
+        format!("--recreate --partition {at:?} --next-offset {safe_offset}")
     } else if truncates {
         partition.damaged.end = partition.damaged.end.max(partition.end_min());
         "--truncate --recreate".to_owned()

@@ -1,0 +1,74 @@
+//! Short sequences that once lost data or failed, reduced from failing seeds. Unlike a seed, they
+//! keep their meaning when the generator changes.
+
+use crate::ledger::{CleanupPolicy, TopicConfig};
+use crate::node::Fault;
+use crate::node::Shutdown::{Clean, Kill, PowerCut};
+use crate::operations::Operation::{
+    Audit, Backup, CommitOffset, CreateTopic, DeleteRecords, Inject, Move, Produce, RecreateTopic,
+    Restart, Restore,
+};
+use crate::operations::{Acks, Damage, Operation, Payload, Target};
+use crate::support::simulated_disk::Touch;
+
+const CONFIG: TopicConfig = TopicConfig {
+    policy: CleanupPolicy::Delete,
+    retention_ms: -1,
+    retention_bytes: -1,
+    segment_bytes: 1 << 20,
+};
+const PARTITION: Target = Target("a", 0);
+const CREATE: Operation = CreateTopic("a", 1, CONFIG);
+const RECREATE: Operation = RecreateTopic("a", 1, CONFIG);
+const PRODUCE: Operation = Produce(PARTITION, Payload { records: 3, seed: 1 }, Acks::All);
+const CHECKPOINT: Operation = Restart(Clean, None);
+const FAIL_NEXT_SYNC: Operation =
+    Inject(Fault::IoError { what: Touch::Sync, after: 0, lasting: false, errno: libc::EIO });
+
+pub const ALL: &[(&str, &[Operation])] = &[
+    (
+        "a re-created topic does not inherit the log start offset",
+        &[
+            CREATE,
+            PRODUCE,
+            DeleteRecords(PARTITION, 100),
+            CHECKPOINT,
+            RECREATE,
+            PRODUCE,
+            Restart(Kill, None),
+            Audit,
+        ],
+    ),
+    (
+        "recovery does not trust pages that a failed sync left unwritten",
+        &[
+            CREATE,
+            PRODUCE,
+            FAIL_NEXT_SYNC,
+            PRODUCE,
+            Restart(Kill, None),
+            PRODUCE,
+            Restart(PowerCut, None),
+        ],
+    ),
+    (
+        "damage in the middle of the metadata log is not a torn tail",
+        &[CREATE, RECREATE, RECREATE, PRODUCE, Operation::Damage(Clean, Damage::FlipInMetadataLog)],
+    ),
+    (
+        "a partition moves while a group coordinator is loaded",
+        &[
+            CREATE,
+            PRODUCE,
+            CommitOffset(0, PARTITION),
+            Move(PARTITION, 1),
+            Operation::AwaitMoves,
+            Move(PARTITION, 0),
+            Operation::AwaitMoves,
+        ],
+    ),
+    (
+        "a backup does not miss the log of a re-created topic that has none yet",
+        &[CREATE, PRODUCE, CHECKPOINT, RECREATE, Backup, Restore],
+    ),
+];
