@@ -232,7 +232,12 @@ impl File for DiskFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self.0.read_at(&mut buffer[filled..], position + filled as u64) {
+            let (rest, at) = (&mut buffer[filled..], position + filled as u64);
+            let read = self.0.read_at(rest, at).or_else(|error| match error.raw_os_error() {
+                Some(libc::EIO) => super::lost_writes::read_again(&self.0, rest, at),
+                _ => Err(error),
+            });
+            match read {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}

@@ -8,6 +8,7 @@ mod clock;
 mod disk;
 mod files;
 mod inputs;
+mod lost_writes;
 mod memory;
 mod no_room;
 mod overlay;
