@@ -121,6 +121,11 @@ impl Survey {
         files.remove_if_there(&self.path(base, FileKind::OffsetIndex))?;
         files.sync_dir(&self.directory)?;
         files.rename(&temporary, &self.path(base, FileKind::Log))?;
+        files.sync_dir(&self.directory)?;
+        // Last: until the rename the transaction index is the evidence for lost abort markers.
+        for kind in [FileKind::TimeIndex, FileKind::TransactionIndex] {
+            files.remove_if_there(&self.path(base, kind))?;
+        }
         files.sync_dir(&self.directory)
     }
 
