@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Broker;
+use super::agenda::Job;
 use super::partition::Partition;
 use super::registry::Lookup;
 use super::step::{Step, off_thread};
 use super::sync_wait::SyncWait;
+use crate::env::is_no_room;
 use crate::storage::Checkpoint;
 use crate::types::Offset;
 
@@ -72,12 +74,36 @@ impl Broker {
             if !opened.iter().any(inside) {
                 continue;
             }
-            if self.partitions.write_checkpoint(directory, Checkpoint::LogStart).is_err() {
-                let failed = results.iter_mut().zip(opened).filter(|(_, one)| inside(one));
-                failed.for_each(|(result, _)| *result = Err(DeleteRecordsError::Storage));
+            let Err(error) = self.partitions.write_checkpoint(directory, Checkpoint::LogStart)
+            else {
+                continue;
+            };
+            for (result, one) in results.iter_mut().zip(opened).filter(|(_, one)| inside(one)) {
+                *result = Err(DeleteRecordsError::Storage);
+                if let (true, Ok((partition, _))) = (is_no_room(&error), one) {
+                    self.free_deleted_segments(partition);
+                }
             }
         }
         results
+    }
+
+    /// On a full disk the checkpoint needs the space that the deletion frees, so that must not wait
+    /// for the next retention pass. The client's retry then succeeds.
+    fn free_deleted_segments(&self, partition: &Arc<Partition>) {
+        let mut appender = partition.lock();
+        if partition.is_retired() {
+            return;
+        }
+        let rolled = appender.log.roll_if_all_deleted(self.env.clock.wall());
+        partition.publish(&appender);
+        drop(appender);
+        match rolled {
+            Err(error) if !is_no_room(&error) => {
+                partition.fail("sealing a deleted segment", &error)
+            }
+            _ => partition.directory().plan(Job::RetentionOf(Arc::downgrade(partition))),
+        }
     }
 }
 

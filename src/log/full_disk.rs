@@ -44,6 +44,14 @@ impl Recovery<'_> {
 }
 
 impl Log {
+    /// Seals the active segment if all of its records are deleted, so that retention can remove it.
+    pub(crate) fn roll_if_all_deleted(&mut self, now: Timestamp) -> io::Result<()> {
+        if self.log_start < self.log_end || self.active.position == 0 || self.failure.is_some() {
+            return Ok(());
+        }
+        self.roll_for_deletion(now)
+    }
+
     /// Seals the active segment, which retention is about to delete. On a full disk it does without
     /// the indexes, and if need be without the producer snapshot: a crash before the next snapshot
     /// then forgets the producers whose records were all deleted.

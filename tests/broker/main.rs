@@ -16,6 +16,7 @@ mod data;
 mod descriptors;
 mod directories;
 mod directory_moves;
+mod full_disk;
 mod golden_groups;
 mod golden_transactions;
 mod group_transactions;

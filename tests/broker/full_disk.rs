@@ -1,0 +1,43 @@
+//! A broker that starts on a full disk after a kill can give space back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use highwater::broker::DeleteRecords;
+use highwater::env::ManualClock;
+use highwater::types::{Offset, Timestamp};
+
+use crate::support::broker::{LONG, Node, now, only};
+use crate::support::simulated_disk::SimulatedDisk;
+
+const HANGS: Duration = Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
+    let disk = SimulatedDisk::new();
+    let node = Node::on(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
+    let life = node.start();
+    life.create("t", 1, &[("file.delete.delay.ms", "0")]);
+    for _ in 0..5 {
+        life.send_value("t", &"v".repeat(5_000)).await;
+    }
+    life.crash().await;
+    let life = node.start();
+    let full = disk.used_bytes();
+    disk.limit(full);
+    let delete = || async {
+        let asked = DeleteRecords { partition: life.find("t", 0), before: Offset::new(5) };
+        only(life.broker.delete_records(vec![asked], LONG).finish().await)
+    };
+    delete().await.expect_err("the checkpoint cannot be written");
+    // The clock stands still, so no retention pass comes. The sync thread has a step in between.
+    let freed = async {
+        while disk.used_bytes() + 20_000 > full {
+            life.broker.run_due_jobs();
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(HANGS, freed).await.expect("the segment is removed");
+    assert_eq!(delete().await.unwrap(), Offset::new(5));
+    life.stop().await;
+}
