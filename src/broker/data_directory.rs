@@ -158,7 +158,7 @@ impl DataDirectory {
         failures: Arc<DirectoryFailures>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = directory.path().to_owned();
-        let manifest = Manifest::load(&env.files, &path)
+        let manifest = Manifest::recover(&env.files, &path)
             .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
         let sync_queues = SyncQueues::start(env, directory.directory_id(), &failures.metrics)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;

@@ -65,6 +65,17 @@ pub(crate) struct UnsyncedAppends {
 }
 
 impl Manifest {
+    /// As [`Manifest::load`], for the broker that owns the directory. An entry that is only in the
+    /// page cache would never be written again, so this syncs the file and reads it from the disk.
+    pub(crate) fn recover(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<Self> {
+        match files.open(&Self::path_in(directory), OpenMode::ReadOnly) {
+            Ok(file) => file.sync().and_then(|()| file.drop_cache())?,
+            Err(error) if is_of_a_name(&error) => {}
+            Err(error) => return Err(error),
+        }
+        Self::load(files, directory)
+    }
+
     /// Reads the manifest of a log directory; a missing one is empty. Blocks.
     pub(crate) fn load(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<Self> {
         let path = Self::path_in(directory);

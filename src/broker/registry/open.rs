@@ -249,7 +249,7 @@ impl ClosedPartition {
         };
         let mut log = self.open_log(place, &found)?;
         // A full disk must not keep existing records from being read.
-        if let Err(error) = self.record(place, &mut log) {
+        if let Err(error) = self.record_found(place, &mut log) {
             tracing::warn!(partition = %name, %error, "cannot record the log in the partition manifest; trying again at the next start");
         }
         Ok(self.to_partition(place, log, &found))
@@ -268,6 +268,14 @@ impl ClosedPartition {
         let mut log = self.open_log(place, &new)?;
         self.record(place, &mut log).map_err(failed)?;
         Ok(self.to_partition(place, log, &new))
+    }
+
+    /// A log that was restored or taken over has records already, so no append will sync its entry.
+    fn record_found(&self, place: &DataDirectory, log: &mut Log) -> io::Result<()> {
+        self.record(place, log)?;
+        place.manifest().sync().inspect_err(|error| {
+            place.fail(&format!("syncing the partition manifest failed: {error}"));
+        })
     }
 
     /// Records in the manifest that this partition has a log, once that log survives a power cut.

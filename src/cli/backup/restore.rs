@@ -14,6 +14,7 @@ use zstd::stream::read::Decoder;
 
 use super::manifest::{self, Manifest, Member};
 use super::members::next_member;
+use super::moment::{segment_base, topic_id_in};
 use super::progress::Shown;
 use super::rewind::{Point, RewindError, Rewound, rewind};
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_of_problems, with_suffix};
@@ -21,7 +22,8 @@ use crate::cli::CommandError;
 use crate::cli::moment::{moment, written};
 use crate::cli::table::printable;
 use crate::env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
-use crate::storage::MetaProperties;
+use crate::storage::manifest::Manifest as PartitionManifest;
+use crate::storage::{DirectoryName, MetaProperties};
 use crate::types::Timestamp;
 
 /// Says which archive an unfinished directory is restored from.
@@ -107,8 +109,8 @@ pub(in crate::cli) fn run(
         return Err(CommandError::Usage(text.to_owned()));
     }
     let env = Env::system();
-    let (manifest, rewound) = restore(env.files.as_ref(), arguments)
-        .map_err(|error| CommandError::Failed(error.to_string()))?;
+    let (manifest, rewound) =
+        restore(&env.files, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
     warn_of_problems(&manifest);
     let places: Vec<String> =
         arguments.data_dir.iter().map(|path| path.display().to_string()).collect();
@@ -143,9 +145,10 @@ fn say_rewound(at: Timestamp, rewound: &Rewound, out: &mut dyn Write) -> io::Res
 }
 
 fn restore(
-    files: &dyn FileSystem,
+    disk: &Arc<dyn FileSystem>,
     arguments: &RestoreArguments,
 ) -> Result<(Manifest, Option<Rewound>), RestoreError> {
+    let files = disk.as_ref();
     let (archive, roots) = (arguments.archive.as_path(), arguments.data_dir.as_slice());
     let file = files.open(archive, OpenMode::ReadOnly).map_err(RestoreError::at(archive))?;
     for directory in roots {
@@ -171,6 +174,7 @@ fn restore(
         None => None,
     };
     for directory in roots {
+        record_partitions(disk, directory).map_err(RestoreError::at(directory))?;
         sync_all(files, directory).map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
@@ -184,6 +188,21 @@ fn restore(
         files.sync_dir(directory).map_err(RestoreError::at(directory))?;
     }
     Ok((manifest, rewound))
+}
+
+/// Writes the partition manifest, so that a log that is lost before the broker has first opened it
+/// is not served as empty.
+fn record_partitions(files: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
+    let partitions = PartitionManifest::load(files, root)?;
+    for name in directories(files.as_ref(), root)? {
+        let Some(partition) = DirectoryName::parse(&name).partition() else { continue };
+        let path = root.join(name);
+        let has_segment = files.list(&path)?.iter().any(|file| segment_base(&file.name).is_some());
+        if has_segment && let Some(topic) = topic_id_in(files.as_ref(), &path)? {
+            partitions.record(topic, &[partition])?;
+        }
+    }
+    Ok(())
 }
 
 fn count_of_directories(manifest: &Manifest, roots: &[PathBuf]) -> RestoreError {
