@@ -71,4 +71,14 @@ pub const ALL: &[(&str, &[Operation])] = &[
         "a backup does not miss the log of a re-created topic that has none yet",
         &[CREATE, PRODUCE, CHECKPOINT, RECREATE, Backup, Restore],
     ),
+    (
+        "the loss of a restored partition is noticed after a power cut",
+        &[
+            CREATE,
+            PRODUCE,
+            Restore,
+            Audit,
+            Operation::Damage(PowerCut, Damage::LosePartitionDirectory),
+        ],
+    ),
 ];
