@@ -68,19 +68,29 @@ pub(super) fn check_single_node(
     if ids.len() > 1 {
         return refuse(VOTERS, format!("the quorum has {} voters", ids.len()));
     }
+    if voters.is_empty() && servers.len() > 1 {
+        return refuse(BOOTSTRAP_SERVERS, format!("{} controllers are listed", servers.len()));
+    }
+    if let Some((key, controller)) = separate_controller(layers) {
+        // Kafka's stock broker.properties: one machine, on which this process does the work of both.
+        return match is_loopback(host_of(&controller)) {
+            true => Ok(()),
+            false => refuse(key, "with process.roles=broker the controller is another node".into()),
+        };
+    }
     if let (Some(node), Some(voter)) = (node, ids.first().and_then(|id| id.parse::<i32>().ok()))
         && voter != node.get()
     {
         return refuse(VOTERS, format!("the voter is node {voter} and this is node {node}"));
     }
-    if voters.is_empty() && servers.len() > 1 {
-        return refuse(BOOTSTRAP_SERVERS, format!("{} controllers are listed", servers.len()));
-    }
-    if layers.list("process.roles") == ["broker"] && !(voters.is_empty() && servers.is_empty()) {
-        let key = if voters.is_empty() { BOOTSTRAP_SERVERS } else { VOTERS };
-        return refuse(key, "with process.roles=broker the controller is another node".to_owned());
-    }
     Ok(())
+}
+
+/// The setting that names the controller of a broker-only node, and that controller.
+fn separate_controller(layers: Layers<'_>) -> Option<(&'static str, String)> {
+    let first = |key| Some((key, layers.list(key).into_iter().next()?));
+    let is_broker_only = layers.list("process.roles") == ["broker"];
+    first(VOTERS).or_else(|| first(BOOTSTRAP_SERVERS)).filter(|_| is_broker_only)
 }
 
 /// Warns about each setting that would change what Kafka does and changes nothing here.
@@ -90,6 +100,12 @@ pub(super) fn warn(settings: &BrokerSettings, findings: &mut Findings) {
         if row.status != Status::Acts && !is_neutral(row, given, settings) {
             findings.warn(&given.origin, row.name, &without_effect(row));
         }
+    }
+    if let Some((key, _)) = separate_controller(Layers::of_statics(&settings.statics))
+        && let Some(given) = settings.statics.get(key)
+    {
+        let text = "names a controller that is not contacted: this node is a cluster of its own";
+        findings.warn(&given.origin, key, text);
     }
     for (key, consequence) in REPLICATION_FACTORS {
         if let Some(StaticValue { value: Value::Number(2..), origin }) = settings.statics.get(key) {
@@ -154,7 +170,17 @@ fn is_neutral(row: &Setting, given: &StaticValue, settings: &BrokerSettings) -> 
 }
 
 fn is_this_host(address: &str, settings: &BrokerSettings) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    matches!(host, "localhost" | "127.0.0.1" | "::1")
+    let host = host_of(address);
+    is_loopback(host)
         || settings.listeners.iter().any(|own| own.host == host || own.advertised_host == host)
+}
+
+fn is_loopback(host: &str) -> bool {
+    matches!(host, "localhost" | "127.0.0.1" | "::1")
+}
+
+/// The host of `host:port` or `id@host:port`.
+fn host_of(address: &str) -> &str {
+    let address = address.split_once('@').map_or(address, |(_, address)| address);
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }

@@ -34,9 +34,13 @@ fn keys_without_meaning_here_are_listed_once_together() {
 }
 
 #[test]
-fn a_broker_whose_controller_is_another_node_is_refused() {
-    let error = from_file(include_str!("stock/broker.properties")).unwrap_err().to_string();
-    assert!(error.contains("controller.quorum.bootstrap.servers: with process.roles=broker"));
+fn the_stock_broker_properties_start_with_a_warning_about_the_controller() {
+    let loaded = from_file(include_str!("stock/broker.properties")).unwrap();
+    assert_eq!((loaded.settings.node_id.get(), loaded.settings.listeners.len()), (2, 1));
+    let warnings = loaded.all_warnings().join("\n");
+    assert!(
+        warnings.contains("controller.quorum.bootstrap.servers names a controller that is not")
+    );
 }
 
 #[test]
