@@ -145,7 +145,7 @@ class Highwater(Broker):
     def started(self, log, clean):
         wrong = [line for line in log.splitlines() if "ERROR" in line]
         if clean:
-            wrong += [line for line in log.splitlines() if "is rebuilt" in line or "the log is cut" in line]
+            wrong += [line for line in log.splitlines() if any(text in line for text in ("scanning the last segment", "rebuilding an index", "truncating the torn tail"))]
         return [f"highwater: {line:.300}" for line in wrong[:5]]
 
 
