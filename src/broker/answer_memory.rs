@@ -7,19 +7,16 @@
 //! has read them, and counts them against the limit of the process. Where there is one, only some connections may be lent any.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::env::{ByteBudget, BytePermit, Pool};
+use crate::observe::LogInterval;
 
 /// One response may take one byte in so many of the whole budget.
 const RESPONSE_SHARE: usize = 2;
-
-/// Refusals of responses that can never fit are logged at most this often.
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One connection may be lent pages for so many bytes of the limit: four times what its socket holds on to at worst, since the page cache
 /// keeps pages in runs of up to 2 MiB that go as a whole, and what is lent may lie in two.
@@ -33,8 +30,8 @@ const WAIT: Duration = Duration::from_secs(30);
 pub struct AnswerMemory {
     pool: Arc<ByteBudget>,
     response_bytes_max: usize,
-    /// From when on the next refusal is logged, in seconds of the monotonic clock.
-    next_refusal_log: AtomicU64,
+    /// For responses that can never fit.
+    pub(crate) refusal_warning: LogInterval<10>,
     borrowers: Arc<Semaphore>,
     wait: Duration,
 }
@@ -54,7 +51,7 @@ impl AnswerMemory {
         Arc::new(Self {
             pool: budget.pool(Pool::Responses),
             response_bytes_max: budget.limit_bytes() / RESPONSE_SHARE,
-            next_refusal_log: AtomicU64::new(0),
+            refusal_warning: LogInterval::new(),
             borrowers,
             wait: WAIT,
         })
@@ -68,12 +65,6 @@ impl AnswerMemory {
     /// The largest response that is built at all. One above the pool's limit is built alone.
     pub(crate) fn response_bytes_max(&self) -> usize {
         self.response_bytes_max
-    }
-
-    /// Notes that a response was refused; true if it is time to log one. `now` is monotonic.
-    pub(crate) fn note_refusal(&self, now: Duration) -> bool {
-        let next = |due| (now.as_secs() >= due).then(|| (now + REFUSAL_LOG_INTERVAL).as_secs());
-        self.next_refusal_log.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
     }
 
     /// Lets one more connection be lent pages of files while it holds this; `None` if it must be sent copies.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::checkpoints::CHECKPOINTS;
 use super::data_directory::DataDirectory;
 use super::found_partitions::Found;
-use super::registry::topic_id_in;
+use crate::log::topic_id_in;
 use crate::metadata::Image;
 use crate::storage::deleted_name;
 use crate::types::{BrokerId, TopicId, TopicPartition, Uuid};

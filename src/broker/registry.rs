@@ -20,7 +20,6 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 pub(crate) use self::missing::MissingLog;
-pub(super) use self::missing::topic_id_in;
 pub use self::open::OpenPartitionError;
 use self::open::Refusal;
 use self::orphaned::OrphanedTransactions;

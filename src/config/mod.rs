@@ -32,6 +32,7 @@ mod units;
 mod unsupported;
 mod valid;
 mod value;
+mod wide_encoding;
 
 pub use alter::{ListChangeError, append, subtract};
 pub use broker_overrides::{
@@ -62,3 +63,4 @@ pub use topic_settings::{CleanupPolicy, Codec, TargetCodec, TimestampType, Topic
 pub(crate) use unsupported::{ALLOW_UNENFORCED_ACLS, ineffective_overrides};
 pub use valid::Valid;
 pub use value::{InvalidValue, Value};
+pub(crate) use wide_encoding::{WIDE_ENCODINGS, WideEncoding};

@@ -19,7 +19,9 @@ pub(super) fn refuses(broker: &Broker, api: &str, bytes: usize) -> bool {
 
 /// As [`refuses`], for an API with a lower limit of its own.
 pub(super) fn exceeds(broker: &Broker, api: &str, bytes: usize, limit: usize) -> bool {
-    if bytes > limit && broker.answer_memory.note_refusal(broker.env.clock.monotonic()) {
+    if bytes > limit
+        && broker.answer_memory.refusal_warning.is_due(broker.env.clock.monotonic().as_secs())
+    {
         tracing::warn!(
             api,
             bytes,

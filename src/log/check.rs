@@ -17,7 +17,6 @@ mod tests;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::batch::{
     BatchHeader, HEADER_LEN, MAGIC_V2, compute_crc, set_offset_and_epoch, set_timestamps,
@@ -29,6 +28,7 @@ use super::reader::{ReadRecordError, RecordReader, STORED_BYTES_MAX};
 use super::scan::{Framing, FramingError, frame};
 use crate::config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
 use crate::env::{ByteBudget, NotCovered};
+use crate::observe::LogInterval;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
 use records::{Walk, walk};
@@ -321,11 +321,8 @@ pub fn check_batch<'a>(
 
 /// Logs at most once in ten seconds, since any client can cause it.
 fn warn_of_own_limit(rejection: &BatchRejection, now: Timestamp) {
-    static WARNED_AT_MS: AtomicI64 = AtomicI64::new(0);
-    let due = |last: i64| (last.abs_diff(now.get()) >= 10_000).then_some(now.get());
-    if rejection.is_own_limit()
-        && WARNED_AT_MS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
-    {
+    static WARNING: LogInterval<10> = LogInterval::new();
+    if rejection.is_own_limit() && WARNING.is_due(now.get().unsigned_abs() / 1000) {
         tracing::warn!(reason = %rejection, "refusing a batch with MESSAGE_TOO_LARGE");
     }
 }

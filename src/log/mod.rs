@@ -85,7 +85,9 @@ pub use joins::{JoinGuard, StaleEpoch};
 pub use log::{ActiveProducer, Log, SyncWork};
 pub use marker::build_marker;
 pub use open::{LogStartCheckpoint, OpenError, OpenLog, StartMode};
-pub(crate) use partition_directory::{create_empty_segment, remove_log_files, segment_bases};
+pub(crate) use partition_directory::{
+    create_empty_segment, remove_log_files, segment_bases, topic_id_in,
+};
 pub(crate) use producers::ProducerMemory;
 pub use progress::RecoveryProgress;
 pub use retention::{Deleted, Removal};

@@ -18,7 +18,13 @@ use super::segment::{FileKind, file_name};
 use super::sweep::base_of;
 use crate::env::{DirEntry, EntryKind, FileSystem, OpenMode, is_no_room};
 use crate::storage::{DirectoryName, deleted_name};
-use crate::types::{Offset, Uuid};
+use crate::types::{Offset, TopicId, Uuid};
+
+/// The topic id in a directory's `partition.metadata`; `None` if that is missing or invalid.
+pub(crate) fn topic_id_in(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<TopicId>> {
+    let bytes = files.read(&directory.join(PARTITION_METADATA))?;
+    Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
+}
 
 /// A directory as opening found or made it.
 pub(super) struct PartitionDirectory {

@@ -5,6 +5,7 @@
 
 mod api_names;
 mod health;
+mod log_interval;
 mod logging;
 mod metric;
 mod metrics;
@@ -12,6 +13,7 @@ mod metrics;
 mod tests;
 
 pub use health::{Health, OfflineDirectory, Phase};
+pub(crate) use log_interval::LogInterval;
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
 pub(crate) use logging::{root_log_level, set_root_log_level};
 pub use metric::{Counter, Durations, Gauge, Label, PerApi, PerLabel, PerVersion};

@@ -15,7 +15,7 @@ use crate::broker::data_directory::DataDirectory;
 use crate::env::{FileSystem, write_atomically};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
-use crate::log::{create_empty_segment, remove_log_files, segment_bases};
+use crate::log::{create_empty_segment, remove_log_files, segment_bases, topic_id_in};
 use crate::storage::stray_name;
 use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
@@ -174,15 +174,6 @@ impl PartitionRegistry {
     pub(super) fn is_recorded(&self, name: &TopicPartition, topic: TopicId) -> bool {
         self.directories().iter().any(|place| place.manifest().topic_of(name) == Some(topic))
     }
-}
-
-/// The topic id in a directory's `partition.metadata`; `None` if that is missing or invalid.
-pub(in crate::broker) fn topic_id_in(
-    files: &dyn FileSystem,
-    directory: &Path,
-) -> io::Result<Option<TopicId>> {
-    let bytes = files.read(&directory.join(PARTITION_METADATA))?;
-    Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
 }
 
 #[cfg(test)]

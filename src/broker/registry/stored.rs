@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use super::missing::topic_id_in;
 use crate::broker::data_directory::DataDirectory;
-use crate::log::DamageRules;
+use crate::log::{DamageRules, topic_id_in};
 use crate::storage::Checkpoint;
 use crate::types::{Offset, TopicPartition};
 

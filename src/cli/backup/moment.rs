@@ -25,7 +25,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-pub(super) use self::pinned_log::{PinnedLog, PinnedSegment, segment_base, topic_id_in};
+pub(super) use self::pinned_log::{PinnedLog, PinnedSegment, segment_base};
 use self::survey::Survey;
 use self::tail::Tail;
 use self::transactions::CoordinatorState;

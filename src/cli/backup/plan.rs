@@ -10,12 +10,13 @@ use std::sync::Arc;
 use super::BackupError;
 use super::capture::Capture;
 use super::manifest::Manifest;
-use super::moment::{PinnedLog, segment_base, topic_id_in};
+use super::moment::{PinnedLog, segment_base};
 use super::resume::Resume;
 use super::roots::Roots;
 use crate::env::{File, FileSystem, OpenMode, PinnedFile, Pins};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
+use crate::log::topic_id_in;
 use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
 use crate::types::{Offset, TopicId};
 

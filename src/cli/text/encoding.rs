@@ -2,24 +2,10 @@
 
 use std::borrow::Cow;
 
+use crate::config::{WIDE_ENCODINGS, WideEncoding};
+
 /// Input without a byte order mark is judged by its first line, up to this length.
 const SAMPLE_BYTES_MAX: usize = 4096;
-
-#[derive(Debug)]
-struct Wide {
-    name: &'static str,
-    /// As long as one code unit.
-    mark: &'static [u8],
-    is_big_endian: bool,
-}
-
-/// UTF-32LE comes before UTF-16LE, whose mark is a prefix of its own.
-const WIDE: [Wide; 4] = [
-    Wide { name: "UTF-32LE", mark: b"\xff\xfe\0\0", is_big_endian: false },
-    Wide { name: "UTF-32BE", mark: b"\0\0\xfe\xff", is_big_endian: true },
-    Wide { name: "UTF-16LE", mark: b"\xff\xfe", is_big_endian: false },
-    Wide { name: "UTF-16BE", mark: b"\xfe\xff", is_big_endian: true },
-];
 
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
@@ -33,7 +19,7 @@ enum State {
     #[default]
     Sampling,
     Bytes,
-    Wide(&'static Wide),
+    Wide(&'static WideEncoding),
 }
 
 impl Decoder {
@@ -51,7 +37,7 @@ impl Decoder {
             State::Sampling => (Cow::Borrowed(&[]), None),
             State::Bytes => (Cow::Owned(std::mem::take(&mut self.pending)), None),
             State::Wide(wide) => {
-                let (text, used, is_valid) = wide.decode(&self.pending);
+                let (text, used, is_valid) = wide.decode_prefix(&self.pending);
                 self.pending.drain(..used);
                 let is_truncated = input.is_empty() && !self.pending.is_empty();
                 (Cow::Owned(text.into_bytes()), (!is_valid || is_truncated).then_some(wide.name))
@@ -76,42 +62,15 @@ fn recognize(start: &[u8], is_end: bool) -> State {
     if !(is_end || is_typed || has_line || sample.len() == SAMPLE_BYTES_MAX) {
         return State::Sampling;
     }
-    let marked = WIDE.iter().find(|wide| sample.starts_with(wide.mark));
-    let found = marked.or_else(|| WIDE.iter().find(|wide| wide.is_likely(sample)));
+    let marked = WIDE_ENCODINGS.iter().find(|wide| sample.starts_with(wide.mark));
+    let found = marked.or_else(|| WIDE_ENCODINGS.iter().find(|wide| is_likely(wide, sample)));
     found.map_or(State::Bytes, State::Wide)
 }
 
-impl Wide {
-    /// Binary data can decode without an error too, but hardly to lines of printable text.
-    fn is_likely(&self, sample: &[u8]) -> bool {
-        let (text, _, is_valid) = self.decode(sample);
-        let is_printable = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');
-        let ends_a_line = text.chars().count() > 1 && text.contains(['\n', '\r']);
-        is_valid
-            && text.chars().all(is_printable)
-            && (ends_a_line || text.len() > 1 && text.is_ascii())
-    }
-
-    /// The valid text at the start, its length in `bytes`, and whether the rest may be valid.
-    fn decode(&self, bytes: &[u8]) -> (String, usize, bool) {
-        let width = self.mark.len();
-        let push = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
-        let mut units = bytes.chunks_exact(width).map(|unit| match self.is_big_endian {
-            true => unit.iter().fold(0, push),
-            false => unit.iter().rev().fold(0, push),
-        });
-        let (mut text, mut used) = (String::with_capacity(bytes.len() / width), 0);
-        while let Some(unit) = units.next() {
-            let (character, len) = if width == 2 && (0xd800..0xdc00).contains(&unit) {
-                let Some(low) = units.next() else { break };
-                (char::decode_utf16([unit as u16, low as u16]).next().and_then(Result::ok), 4)
-            } else {
-                (char::from_u32(unit), width)
-            };
-            let Some(character) = character else { return (text, used, false) };
-            text.push(character);
-            used += len;
-        }
-        (text, used, true)
-    }
+/// Binary data can decode without an error too, but hardly to lines of printable text.
+fn is_likely(wide: &WideEncoding, sample: &[u8]) -> bool {
+    let (text, _, is_valid) = wide.decode_prefix(sample);
+    let is_printable = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');
+    let ends_a_line = text.chars().count() > 1 && text.contains(['\n', '\r']);
+    is_valid && text.chars().all(is_printable) && (ends_a_line || text.len() > 1 && text.is_ascii())
 }

@@ -6,14 +6,14 @@
 //! retry; known members, groups and offsets go on.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::env::{ByteBudget, BytePermit, Pool};
-use crate::observe::{CoordinatorOf, Counter};
+use crate::observe::{CoordinatorOf, Counter, LogInterval};
 
 /// Each coordinator may grow to the pool's limit divided by this, even if the other has filled the
 /// pool. Eviction starts when less than the same amount is free.
@@ -21,9 +21,6 @@ const RESERVE_DIVISOR: usize = 16;
 
 /// One record may take the pool's limit divided by this: it is copied twice on its way to the log.
 const RECORD_DIVISOR: usize = 4;
-
-/// The shortest time between two warnings of one kind.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Memory of all coordinators of a broker.
 #[derive(Debug)]
@@ -38,8 +35,8 @@ pub struct StateMemory {
     permit: Mutex<BytePermit>,
     pressure: Notify,
     evictions: Counter,
-    eviction_warning: WarningLimit,
-    refusal_warning: WarningLimit,
+    eviction_warning: LogInterval<60>,
+    refusal_warning: LogInterval<60>,
 }
 
 impl StateMemory {
@@ -54,8 +51,8 @@ impl StateMemory {
             permit: Mutex::new(pool.try_take(0).expect("nothing always fits")),
             pressure: Notify::new(),
             evictions: Counter::default(),
-            eviction_warning: WarningLimit::default(),
-            refusal_warning: WarningLimit::default(),
+            eviction_warning: LogInterval::new(),
+            refusal_warning: LogInterval::new(),
         })
     }
 
@@ -110,7 +107,7 @@ impl StateMemory {
 
     pub(super) fn report_evictions(&self, count: usize, now: Duration) {
         self.evictions.add(count as u64);
-        if count > 0 && self.eviction_warning.is_due(now) {
+        if count > 0 && self.eviction_warning.is_due(now.as_secs()) {
             tracing::warn!(
                 total = self.evictions.get(),
                 limit_bytes = self.limit_bytes,
@@ -120,7 +117,7 @@ impl StateMemory {
     }
 
     pub(super) fn report_refusal(&self, coordinator: &str, now: Duration) {
-        if self.refusal_warning.is_due(now) {
+        if self.refusal_warning.is_due(now.as_secs()) {
             tracing::warn!(
                 coordinator,
                 bytes = self.bytes(),
@@ -158,19 +155,6 @@ impl StateMemory {
         if self.needs_eviction() {
             self.pressure.notify_one();
         }
-    }
-}
-
-/// Allows one warning in each [`WARNING_INTERVAL`].
-#[derive(Debug, Default)]
-struct WarningLimit {
-    next_seconds: AtomicU64,
-}
-
-impl WarningLimit {
-    fn is_due(&self, now: Duration) -> bool {
-        let postpone = |next| (now.as_secs() >= next).then(|| (now + WARNING_INTERVAL).as_secs());
-        self.next_seconds.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok()
     }
 }
 

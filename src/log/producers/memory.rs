@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
@@ -24,7 +24,7 @@ use crate::log::append::AppendError;
 use crate::log::batch::BatchHeader;
 use crate::log::check::{CheckedBatch, Origin};
 use crate::log::log::Log;
-use crate::observe::Counter;
+use crate::observe::{Counter, LogInterval};
 use crate::types::Timestamp;
 
 /// Twice the default `request.timeout.ms`, so that a retry finds its producer; half the default
@@ -32,8 +32,6 @@ use crate::types::Timestamp;
 const PROTECTED_SECONDS: Seconds = 60;
 /// After a refusal, batches that were in flight behind the refused one arrive within this time.
 const IN_FLIGHT_SECONDS: Seconds = 5;
-/// Least time between two warnings of a kind.
-const WARNING_INTERVAL_SECONDS: Seconds = 60;
 /// While a log is opened, its table is trimmed after it has grown by a quarter and by this much.
 const TRIM_STEP_BYTES: usize = 16 << 10;
 
@@ -46,8 +44,8 @@ pub(crate) struct ProducerMemory {
     pub(crate) evicted: Counter,
     /// Batches refused because the pool was full.
     pub(crate) refused: Counter,
-    warned_of_eviction_at: AtomicU32,
-    warned_of_refusal_at: AtomicU32,
+    eviction_warning: LogInterval<60>,
+    refusal_warning: LogInterval<60>,
 }
 
 impl fmt::Debug for ProducerMemory {
@@ -65,8 +63,8 @@ impl ProducerMemory {
             is_eviction_scheduled: AtomicBool::new(false),
             evicted: Counter::default(),
             refused: Counter::default(),
-            warned_of_eviction_at: AtomicU32::new(0),
-            warned_of_refusal_at: AtomicU32::new(0),
+            eviction_warning: LogInterval::new(),
+            refusal_warning: LogInterval::new(),
         })
     }
 
@@ -94,7 +92,7 @@ impl ProducerMemory {
 
     fn count_evicted(&self, eviction: &Eviction) {
         self.evicted.add(eviction.evicted);
-        if eviction.evicted > 0 && is_warning_due(&self.warned_of_eviction_at, eviction.now) {
+        if eviction.evicted > 0 && self.eviction_warning.is_due(eviction.now.into()) {
             tracing::warn!(
                 producers = eviction.evicted,
                 idle_seconds_min = eviction.idle_class_min,
@@ -107,7 +105,7 @@ impl ProducerMemory {
 
     fn refuse(&self, now: Seconds) -> io::Error {
         self.refused.increment();
-        if is_warning_due(&self.warned_of_refusal_at, now) {
+        if self.refusal_warning.is_due(now.into()) {
             tracing::warn!(
                 limit_bytes = self.pool.limit_bytes(),
                 "producer state is at its memory limit: refusing new producers with a retriable error until others \
@@ -129,11 +127,6 @@ impl ProducerMemory {
             (schedule.0)();
         }
     }
-}
-
-fn is_warning_due(warned_at: &AtomicU32, now: Seconds) -> bool {
-    let due = |last: Seconds| (last.abs_diff(now) >= WARNING_INTERVAL_SECONDS).then_some(now);
-    warned_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
 }
 
 pub(super) fn seconds(time: Timestamp) -> Seconds {

@@ -14,9 +14,9 @@ use super::survey::is_gone;
 use super::{AttemptError, Role, role};
 use crate::cli::dump::walk::{Step, Walk};
 use crate::env::{File, FileSystem, PinnedFile, Pins};
-use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::scan::StoredBatch;
+use crate::log::topic_id_in;
 use crate::types::{Offset, TopicId};
 
 /// How often a directory is listed before the attempt is given up.
@@ -53,15 +53,6 @@ pub(in crate::cli::backup) struct PinnedSegment {
 /// The base offset in the name of a `.log` file.
 pub(in crate::cli::backup) fn segment_base(name: &str) -> Option<Offset> {
     base_of(name, ".log")
-}
-
-/// The topic that a partition directory belongs to now.
-pub(in crate::cli::backup) fn topic_id_in(
-    files: &dyn FileSystem,
-    directory: &Path,
-) -> io::Result<Option<TopicId>> {
-    let bytes = files.read(&directory.join(PARTITION_METADATA))?;
-    Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
 }
 
 impl PinnedLog {

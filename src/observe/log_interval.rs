@@ -1,0 +1,30 @@
+//! Limits how often a log line is written that clients can cause at will.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Allows one line in each interval of `SECONDS`.
+#[derive(Debug, Default)]
+pub(crate) struct LogInterval<const SECONDS: u64> {
+    /// When the last line was allowed, plus one; 0 before the first.
+    last: AtomicU64,
+}
+
+impl<const SECONDS: u64> LogInterval<SECONDS> {
+    pub(crate) const fn new() -> Self {
+        Self { last: AtomicU64::new(0) }
+    }
+
+    /// True if a line may be written now. The time may be of any clock, also one that is set back.
+    pub(crate) fn is_due(&self, now_seconds: u64) -> bool {
+        let now = now_seconds.saturating_add(1);
+        let due = |last: u64| (last == 0 || last.abs_diff(now) >= SECONDS).then_some(now);
+        self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+    }
+}
+
+#[test]
+fn the_first_line_is_due_and_then_one_in_each_interval_in_either_direction() {
+    let interval = LogInterval::<10>::new();
+    let due = [0, 0, 9, 10, 19, 500, 491, 490].map(|now| interval.is_due(now));
+    assert_eq!(due, [true, false, false, true, false, true, false, true]);
+}
