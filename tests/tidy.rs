@@ -103,6 +103,13 @@ fn links_in_the_documents_lead_somewhere() {
 }
 
 #[test]
+fn the_tests_that_the_page_on_faults_names_exist() {
+    let tree = Tree::of_project();
+    let sources: String = tree.files(&["rs"]).iter().map(|path| tree.read(path)).collect();
+    expect_none(&links::check_test_names(&tree.read("docs/faults.md"), &sources));
+}
+
+#[test]
 fn every_api_has_one_row_one_handler_and_one_wire_test() {
     expect_none(&apis::check(&Tree::of_project()));
 }

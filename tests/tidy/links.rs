@@ -54,3 +54,21 @@ fn a_missing_file_is_named() {
     let complaints = check(&Tree { root: folder.path().to_owned() });
     assert_eq!(complaints, ["docs/a.md: c.md does not exist"]);
 }
+
+/// Complaints about tests that a document names and that do not exist. A name of six words or more
+/// in snake case is taken for a test.
+pub(crate) fn check_test_names(document: &str, sources: &str) -> Vec<String> {
+    let words = document.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
+    words
+        .filter(|word| word.matches('_').count() >= 5 && !word.starts_with("highwater_"))
+        .filter(|name| !sources.contains(&format!("fn {name}(")))
+        .map(|name| format!("there is no test {name}"))
+        .collect()
+}
+
+#[test]
+fn a_test_that_is_gone_is_named() {
+    let document = "| `log`: a_b_c_d_e_f, g_h_i_j_k_l | no_room |";
+    let complaints = check_test_names(document, "fn a_b_c_d_e_f() {} fn g_h_i_j_k_l_m() {}");
+    assert_eq!(complaints, ["there is no test g_h_i_j_k_l"]);
+}

@@ -6,7 +6,7 @@
 //! or Kafka wrote the directory, a checkpointed offset above 0.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::{Lookup, PartitionRegistry};
