@@ -16,7 +16,10 @@ use crate::types::ProducerId;
 /// The block in use.
 #[derive(Debug)]
 pub struct ProducerIds {
+    /// Never held across I/O.
     block: Mutex<Option<ProducerIdBlock>>,
+    /// Held while a new block is written, so that many producers at once take one block.
+    refilling: Mutex<()>,
     store: Arc<MetadataStore>,
     this: Weak<Self>,
 }
@@ -41,42 +44,42 @@ impl ProducerIdSource for ProducerIds {
 impl ProducerIds {
     /// Without a block until the first id is asked for.
     pub(super) fn new(store: Arc<MetadataStore>) -> Arc<Self> {
-        Arc::new_cyclic(|this| Self { block: Mutex::default(), store, this: Weak::clone(this) })
+        Arc::new_cyclic(|this| Self {
+            block: Mutex::default(),
+            refilling: Mutex::default(),
+            store,
+            this: Weak::clone(this),
+        })
     }
 
-    /// The next id of the block, if one is left and nobody is taking a new block. Never blocks.
+    /// The next id of the block, if one is left.
     fn take(&self) -> Option<ProducerId> {
-        take_first(&mut *self.block.try_lock()?)
+        take_first(&mut self.block.lock())
     }
 
-    /// True if an id is left and nobody is taking a new block. Never blocks.
+    /// True if an id is left.
     fn is_at_hand(&self) -> bool {
-        let block = self.block.try_lock();
-        block.is_some_and(|block| block.as_ref().is_some_and(|block| block.count > 0))
+        self.block.lock().as_ref().is_some_and(|block| block.count > 0)
     }
 
     /// Takes a new block unless something of the last one is left. Blocks on the metadata journal.
     fn refill(&self) -> Result<(), MetadataError> {
-        let mut block = self.block.lock();
-        if block.as_ref().is_none_or(|block| block.count == 0) {
-            *block = Some(self.store.allocate_producer_ids()?);
+        let _refilling = self.refilling.lock();
+        if !self.is_at_hand() {
+            let fresh = self.store.allocate_producer_ids()?;
+            *self.block.lock() = Some(fresh);
         }
         Ok(())
     }
 
     /// The next id; takes a new block if none is left. Blocks on the metadata journal.
     fn next(&self) -> Result<ProducerId, MetadataError> {
-        // Held while the block is written, so that a crowd of producers takes one block and not one each.
-        let mut block = self.block.lock();
-        if let Some(id) = take_first(&mut block) {
-            return Ok(id);
+        loop {
+            if let Some(id) = self.take() {
+                return Ok(id);
+            }
+            self.refill()?;
         }
-        let fresh = self.store.allocate_producer_ids()?;
-        *block = Some(ProducerIdBlock {
-            first: ProducerId::new(fresh.first.get() + 1),
-            count: fresh.count - 1,
-        });
-        Ok(fresh.first)
     }
 }
 
