@@ -8,6 +8,9 @@
 #[path = "support/golden.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod golden;
+#[path = "support/serving.rs"]
+#[allow(dead_code, reason = "shared with other tests")]
+mod serving;
 #[path = "cli_backup/sources.rs"]
 mod sources;
 

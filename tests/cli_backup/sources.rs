@@ -10,7 +10,7 @@ use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{Offset, Timestamp};
 use tempfile::TempDir;
 
-use super::{Golden, assert_same, fail, highwater, kill_after, large, succeed, text};
+use super::{Golden, assert_same, fail, highwater, kill_after, large, serving, succeed, text};
 
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
@@ -34,6 +34,15 @@ impl Case {
         [&["backup", text(&self.archive), "--data-dir", text(self.golden.root())], options].concat()
     }
 
+    /// Adds a segment of one record to `plain-0`, which ends at offset 12.
+    fn add_segment(&self, base: i64) {
+        let template = BatchTemplate { base_offset: Offset::new(base), ..Default::default() };
+        let mut batch = BatchBuilder::new(template);
+        batch.append(Timestamp::new(1), None, Some(b"value"));
+        let path = self.golden.directory("plain-0").join(format!("{base:020}.log"));
+        fs::write(path, batch.build().expect("memory")).expect("written");
+    }
+
     fn restore(&self) -> Vec<&str> {
         vec!["restore", text(&self.archive), "--data-dir", text(&self.restored)]
     }
@@ -50,18 +59,28 @@ fn limited(limit: &str, arguments: &[&str]) -> Output {
 #[test]
 fn more_segments_than_descriptors_are_backed_up_and_restored() {
     let case = Case::new();
-    for base in 100..400 {
-        let template = BatchTemplate { base_offset: Offset::new(base), ..Default::default() };
-        let mut batch = BatchBuilder::new(template);
-        batch.append(Timestamp::new(1), None, Some(b"value"));
-        let path = case.golden.directory("plain-0").join(format!("{base:020}.log"));
-        fs::write(path, batch.build().expect("memory")).expect("written");
-    }
+    (100..400).for_each(|base| case.add_segment(base));
     for arguments in [case.backup(&["--strict"]), case.restore()] {
         let ended = limited("ulimit -n 48", &arguments);
         assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
     }
     assert_same(case.golden.root(), &case.restored);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_was_once_compacted_keeps_the_segments_behind_its_gaps() {
+    let case = Case::new();
+    [100, 200].into_iter().for_each(|base| case.add_segment(base));
+    succeed(&case.backup(&[]));
+    succeed(&case.restore());
+    let running = serving::serve(&case.restored).await;
+    assert_eq!(serving::open_all(&running), [""; 0]);
+    running.stop().await.expect("a clean stop");
+    for base in [0, 100, 200] {
+        let log = format!("plain-0/{base:020}.log");
+        let read = |root: &std::path::Path| fs::read(root.join(&log)).expect(&log);
+        assert_eq!(read(&case.restored), read(case.golden.root()));
+    }
 }
 
 #[test]

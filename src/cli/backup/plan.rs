@@ -1,7 +1,7 @@
 //! Which files make the archive, and how much of each.
 //!
 //! Indexes, transaction indexes, recovery points and high watermarks are left out: a broker
-//! rebuilds them from the logs when it starts on the restored directory.
+//! rebuilds them from the logs when it starts on the restored directory, or the restore does.
 
 use std::io;
 use std::path::Path;

@@ -12,6 +12,7 @@ use clap::Args;
 use serde_json::json;
 use zstd::stream::read::Decoder;
 
+use super::checkpoints::write_recovery_points;
 use super::manifest::{self, Manifest, Member};
 use super::members::next_member;
 use super::moment::{segment_base, topic_id_in};
@@ -176,6 +177,7 @@ fn restore(
     for directory in roots {
         record_partitions(disk, directory).map_err(RestoreError::at(directory))?;
         sync_all(files, directory).map_err(RestoreError::at(directory))?;
+        write_recovery_points(files, directory).map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
         let path = roots[*root].join(MetaProperties::FILE_NAME);
