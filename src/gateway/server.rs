@@ -2,7 +2,7 @@
 //! kilobytes, and both for a bounded time.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::net::{TcpListener, TcpStream};
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -20,6 +21,9 @@ use super::connections::{Connections, Peer};
 use super::routes;
 use crate::broker::Broker;
 use crate::env::{Shutdown, spawn};
+
+/// Connections that may wait to be accepted.
+const BACKLOG: u32 = 128;
 
 /// What peers may take.
 #[derive(Clone, Copy, Debug)]
@@ -63,11 +67,21 @@ pub struct BoundGateway {
 }
 
 impl BoundGateway {
-    /// Binds `address`: `host:port`, or `:port` for all addresses.
+    /// Binds `address`: `host:port`, or `:port` or `0.0.0.0:port` for all IPv4 and IPv6 addresses.
     pub async fn bind(address: &str) -> io::Result<Self> {
-        let everywhere = address.strip_prefix(':').map(|port| format!("0.0.0.0:{port}"));
-        let listener = TcpListener::bind(everywhere.as_deref().unwrap_or(address)).await?;
-        Ok(Self { address: listener.local_addr()?, listener })
+        let wildcard_port = address.strip_prefix("0.0.0.0").unwrap_or(address).strip_prefix(':');
+        let Some(port) = wildcard_port.and_then(|port| port.parse().ok()) else {
+            let listener = TcpListener::bind(address).await?;
+            return Ok(Self { address: listener.local_addr()?, listener });
+        };
+        let listener = match listen_dual_stack(port) {
+            Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
+                TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?
+            }
+            listener => listener?,
+        };
+        let address = (Ipv4Addr::UNSPECIFIED, listener.local_addr()?.port()).into();
+        Ok(Self { address, listener })
     }
 
     /// Serves `broker` on it.
@@ -80,6 +94,15 @@ impl BoundGateway {
         let acceptor = spawn(accept_all(self.listener, router, stop.clone(), limits));
         Gateway { address: self.address, stop, acceptor }
     }
+}
+
+/// Fails on a system without IPv6.
+fn listen_dual_stack(port: u16) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    SockRef::from(&socket).set_only_v6(false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+    socket.listen(BACKLOG)
 }
 
 impl Gateway {

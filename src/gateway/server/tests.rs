@@ -151,3 +151,13 @@ async fn scrapes_that_are_never_read_hold_up_neither_probes_nor_the_next_scrape(
         gateway.stop().await;
     }
 }
+
+#[tokio::test]
+async fn the_wildcard_address_takes_both_families() {
+    let bound = BoundGateway::bind(":0").await.expect("a free port");
+    let port = bound.address.port();
+    TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.expect("IPv4");
+    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok() {
+        TcpStream::connect((Ipv6Addr::LOCALHOST, port)).await.expect("IPv6");
+    }
+}
