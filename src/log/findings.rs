@@ -45,6 +45,16 @@ impl SegmentFiles {
         }
     }
 
+    /// Reports that the records from `offset` up to the next segment are missing.
+    pub(super) fn report_gap(&self, offset: Offset) {
+        let problem = format!(
+            "records are missing from offset {offset} up to the next segment: a segment was lost, \
+             unless the topic was compacted before"
+        );
+        tracing::error!(file = %self.path(FileKind::Log).display(), "{problem}");
+        self.add_finding(FileKind::Log, problem);
+    }
+
     /// Notes all findings, past and future, where those of `other` are noted.
     pub(super) fn report_like(&self, other: &Self) {
         let health = other.findings.0.lock().health.clone();

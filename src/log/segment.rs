@@ -369,8 +369,7 @@ impl Segment {
     /// that. Said once.
     pub(super) fn tell_of_gap(&self, from: Offset) {
         if !self.told_of_gap.swap(true, Ordering::Relaxed) {
-            let file = self.files.path(FileKind::Log);
-            tracing::error!(file = %file.display(), offset = %from, "records are missing: the file is damaged, unless the topic was compacted before");
+            self.files.report_gap(from);
         }
     }
 

@@ -10,7 +10,7 @@ use highwater::log::compress::Compression;
 use highwater::types::Timestamp;
 use kafka_protocol::messages::FetchResponse;
 
-use crate::broker::TestBroker;
+use crate::broker::{TestBroker, given};
 use crate::calls::{FETCH, Session};
 use crate::fetch::{asked, request};
 use crate::records::batch;
@@ -71,6 +71,32 @@ async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_the_stop() {
         "{ready}"
     );
     // Checks every index against its log.
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_is_read() {
+    let data = tempfile::tempdir().unwrap();
+    let start = async || {
+        let settings = given(&[("highwater.http.listen", "127.0.0.1:0")]);
+        let broker = TestBroker::start_from(settings, |settings| {
+            settings.log_dirs = vec![data.path().to_owned()];
+            settings.metadata_log_dir = data.path().to_owned();
+        });
+        Session::with(broker.await).await
+    };
+    let mut session = start().await;
+    session.create("t", 1, &[("segment.bytes", "1048576")]).await;
+    for _ in 0..5 {
+        assert_eq!(session.produce("t", 0, batch(&[&vec![0; 400_000]])).await.error_code, 0);
+    }
+    session.broker.stop().await;
+    for kind in ["log", "index", "timeindex"] {
+        std::fs::remove_file(data.path().join(format!("t-0/00000000000000000002.{kind}"))).unwrap();
+    }
+    let mut session = start().await;
+    assert_eq!(fetch_error(&mut session, 2).await, 0);
+    assert!(readyz(&session).contains("records are missing from offset 2"));
     session.broker.stop().await;
 }
 
