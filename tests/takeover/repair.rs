@@ -335,3 +335,14 @@ async fn a_hole_above_the_recovery_point_is_damage_if_the_machine_has_not_reboot
     assert_eq!(open_all(&running).len(), 1);
     running.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_epoch_in_the_metadata_log_is_repaired_without_loss() {
+    const LAST_BYTE_OF_EPOCH: usize = 15;
+    let (stopped, life) = Stopped::with_records().await;
+    life.stop().await;
+    stopped.flip(&stopped.segment(METADATA, 0), 1, LAST_BYTE_OF_EPOCH);
+    assert!(stopped.node.begin().is_err());
+    assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("the epoch falls"));
+    assert_eq!(stopped.served().await, all_but(0..0));
+}

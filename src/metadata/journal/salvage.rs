@@ -67,6 +67,7 @@ impl Salvage {
             snapshot_end,
             next: names.segments.first().map_or(snapshot_end, |first| snapshot_end.min(*first)),
             epoch: base.last_epoch,
+            previous_epoch: base.last_epoch,
             transaction: None,
             findings: Vec::new(),
             lost: Vec::new(),
@@ -115,6 +116,8 @@ struct Reader {
     snapshot_end: Offset,
     next: Offset,
     epoch: LeaderEpoch,
+    /// Of the last batch, whether plausible or not.
+    previous_epoch: LeaderEpoch,
     /// The records of the metadata transaction that is open.
     transaction: Option<Vec<MetadataRecord>>,
     findings: Vec<String>,
@@ -180,12 +183,25 @@ impl Reader {
         let Some(header) = batch.header().filter(|header| header.base_offset == self.next) else {
             return Verdict::Damaged(format!("no batch at offset {} begins here", self.next));
         };
-        // Every start writes the epoch to `quorum-state` soon, so a batch is at most a few ahead.
         let epoch = header.partition_leader_epoch;
+        self.note_falling_epoch(epoch);
+        // Every start writes the epoch to `quorum-state` soon, so a batch is at most a few ahead.
         if epoch.get() <= self.epoch.get().saturating_add(1024) {
             self.epoch = self.epoch.max(epoch);
         }
         self.replay(batch).map_or_else(Verdict::Fatal, |()| Verdict::Good)
+    }
+
+    /// The checksum does not cover the epoch. A start refuses one that falls; no record is lost.
+    fn note_falling_epoch(&mut self, epoch: LeaderEpoch) {
+        if self.next < self.snapshot_end {
+            return;
+        }
+        let (previous, at) = (std::mem::replace(&mut self.previous_epoch, epoch), self.next);
+        if epoch < previous {
+            self.findings
+                .push(format!("the epoch falls from {previous} to {epoch} at offset {at}"));
+        }
     }
 
     fn replay(&mut self, batch: &StoredBatch<'_>) -> Result<(), String> {
