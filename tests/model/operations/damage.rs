@@ -16,16 +16,17 @@ use highwater::env::FileSystem;
 
 use super::{faults, repair, write_everywhere};
 use crate::client::TopicPartition;
-use crate::node::Shutdown;
+use crate::node::{LOG_DIRS, Shutdown};
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::world::World;
 use crate::{oracles, records, trace};
 
 const METADATA_LOG: &str = "__cluster_metadata-0";
+const METADATA_SNAPSHOT: &str = ".checkpoint";
 const COORDINATOR_LOGS: [&str; 2] = ["__consumer_offsets-", "__transaction_state-"];
-const BINARY_DERIVED_FILES: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
+const CHECKABLE_DERIVED_FILES: [&str; 5] =
+    [".index", ".timeindex", ".txnindex", ".snapshot", "-manifest"];
 const TEXT_DERIVED_FILES: [&str; 3] = ["-checkpoint", "partition.metadata", "cleanshutdown"];
-const BASE_OFFSET_LEN: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Damage {
@@ -36,6 +37,10 @@ pub enum Damage {
     LosePartitionDirectory,
     FlipInMetadataLog,
     FlipInCoordinatorLog,
+    LoseCoordinatorDirectory,
+    FlipInMetadataSnapshot,
+    /// A log directory, its identity, the metadata directory or a metadata snapshot.
+    LoseNodeFile,
 }
 
 impl Damage {
@@ -47,6 +52,9 @@ impl Damage {
         Self::LosePartitionDirectory,
         Self::FlipInMetadataLog,
         Self::FlipInCoordinatorLog,
+        Self::LoseCoordinatorDirectory,
+        Self::FlipInMetadataSnapshot,
+        Self::LoseNodeFile,
     ];
 }
 
@@ -56,6 +64,8 @@ pub enum Victim {
     Log(TopicPartition),
     Directory(TopicPartition),
     InternalLog,
+    /// Only a backup helps.
+    Irreparable,
 }
 
 /// A valid batch on the disk.
@@ -75,18 +85,25 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
     world.ledger.end_producers();
     let intact = (world.node.disk.restarted(), world.ledger.clone());
     let primary = match damage {
-        Damage::FlipInDerivedFile => flip_in_derived_file(world).and(None),
+        Damage::FlipInDerivedFile => flip_in_file(world, &CHECKABLE_DERIVED_FILES).and(None),
         Damage::LoseDerivedFile => lose_derived_file(world).and(None),
         Damage::FlipInPartitionLog => flip_in_partition_log(world),
         Damage::LoseSegment => lose_segment(world),
         Damage::LosePartitionDirectory => lose_partition_directory(world),
         Damage::FlipInMetadataLog => flip_in_internal_log(world, &[METADATA_LOG]),
         Damage::FlipInCoordinatorLog => flip_in_internal_log(world, &COORDINATOR_LOGS),
+        Damage::LoseCoordinatorDirectory => lose_coordinator_directory(world),
+        Damage::FlipInMetadataSnapshot => {
+            flip_in_file(world, &[METADATA_SNAPSHOT]).map(|()| Victim::Irreparable)
+        }
+        Damage::LoseNodeFile => lose_node_file(world),
     };
     if let Some(victim) = primary {
         trace::cover("damage to primary data");
         run_damaged(world);
-        repair::run(world, victim);
+        if !matches!(victim, Victim::Irreparable) {
+            repair::run(world, victim);
+        }
         trace::detail("back on the intact disk");
         (world.node.disk, world.ledger) = intact;
         world.ledger.apply_retention(world.node.now_ms());
@@ -119,22 +136,20 @@ fn run_damaged(world: &mut World) {
     assert!(found_by_check || world.failures == failures, "check missed damage that clients met");
 }
 
-fn flip_in_derived_file(world: &mut World) -> Option<()> {
-    let file = world.pick(&non_empty_files(&world.node.disk, &BINARY_DERIVED_FILES))?;
+fn flip_in_file(world: &mut World, suffixes: &[&str]) -> Option<()> {
+    let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
     let len = world.node.disk.stat(&file).unwrap()?.len_bytes as usize;
-    trace::cover("damage to derived files");
     flip(world, &file, 0..len);
     Some(())
 }
 
 fn lose_derived_file(world: &mut World) -> Option<()> {
-    let suffixes = world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
+    let suffixes = world.pick(&[&CHECKABLE_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
     let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
     if file.ends_with("log-start-offset-checkpoint") {
         // The only record of a log start offset in the middle of a segment.
         world.ledger.all_partitions().for_each(|partition| partition.start_min = 0);
     }
-    trace::cover("damage to derived files");
     lose(world, &file);
     Some(())
 }
@@ -142,7 +157,7 @@ fn lose_derived_file(world: &mut World) -> Option<()> {
 fn flip_in_partition_log(world: &mut World) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
     let batch = world.pick(&batches)?;
-    flip(world, &batch.file, batch.bytes.start + BASE_OFFSET_LEN..batch.bytes.end);
+    flip(world, &batch.file, batch.bytes.clone());
     mark_damaged(world, at, batch.offsets, &batches);
     Some(Victim::Log(at))
 }
@@ -168,8 +183,23 @@ fn flip_in_internal_log(world: &mut World, prefixes: &[&str]) -> Option<Victim> 
     let batches = batches_in(&world.node.disk, |name| name.starts_with(prefix));
     let followed = batches.windows(2).filter(|it| it[0].file.parent() == it[1].file.parent());
     let batch = world.pick(&followed.map(|pair| &pair[0]).collect::<Vec<_>>())?;
-    flip(world, &batch.file, batch.bytes.start + BASE_OFFSET_LEN..batch.bytes.end);
+    flip(world, &batch.file, batch.bytes.clone());
     Some(Victim::InternalLog)
+}
+
+fn lose_coordinator_directory(world: &mut World) -> Option<Victim> {
+    let prefix = world.pick(&COORDINATOR_LOGS)?;
+    let batch = world.pick(&batches_in(&world.node.disk, |name| name.starts_with(prefix)))?;
+    lose(world, batch.file.parent()?);
+    Some(Victim::InternalLog)
+}
+
+fn lose_node_file(world: &mut World) -> Option<Victim> {
+    let mut paths = non_empty_files(&world.node.disk, &[METADATA_SNAPSHOT, "meta.properties"]);
+    paths.extend(LOG_DIRS.map(PathBuf::from));
+    paths.push(Path::new(LOG_DIRS[0]).join(METADATA_LOG));
+    lose(world, &world.pick(&paths)?);
+    Some(Victim::Irreparable)
 }
 
 fn mark_damaged(world: &mut World, at: TopicPartition, hit: Range<i64>, log: &[StoredBatch]) {

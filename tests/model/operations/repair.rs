@@ -60,7 +60,7 @@ pub fn check(world: &World) -> Result<String, String> {
 fn choose(world: &mut World, victim: Victim) -> String {
     let truncates = world.below(3) == 0;
     let (Victim::Log(at) | Victim::Directory(at)) = victim else {
-        return "--drop-damaged".to_owned();
+        return "--drop-damaged --recreate".to_owned();
     };
     let partition = world.ledger.partition(at);
     // A repair may skip offsets to be sure that it reuses none.
