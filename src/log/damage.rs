@@ -102,6 +102,11 @@ impl DamageRules {
         next_base > self.gaps_below.max(self.log_start)
     }
 
+    /// True if all records below `offset` were deleted.
+    pub(super) fn is_deleted_below(&self, offset: Offset) -> bool {
+        offset <= self.log_start
+    }
+
     /// True if the log may be truncated at `bad`, where it has reached `log_end`, without an
     /// operator. `next_base` is that of the next segment.
     pub(super) fn is_torn(
@@ -173,7 +178,7 @@ impl DamageRules {
     }
 
     /// The `.log` of a segment in the middle of the log that is gone while its index is there.
-    /// Reads only if there is such an index.
+    /// Compaction leaves gaps, but no such index. Reads only if there is one.
     pub(super) fn missing_segment(
         &self,
         files: &dyn FileSystem,
@@ -187,7 +192,7 @@ impl DamageRules {
                 continue;
             };
             let path = directory.join(file_name(*before, FileKind::Log));
-            if self.is_unexplained_gap(*next) && end_of(files, &path, *before)? <= *base {
+            if !self.is_deleted_below(*next) && end_of(files, &path, *before)? <= *base {
                 return Ok(Some(*base));
             }
         }

@@ -37,11 +37,32 @@ pub(super) fn finish_replacements(
         };
         remove(files, directory, &mut names, is_unfinished)?;
     }
+    remove_indexes_of_deleted(files, directory, &mut names)?;
     let goes = |name: &String| name.ends_with(DELETED_SUFFIX) || name.ends_with(CLEANED_SUFFIX);
     remove(files, directory, &mut names, goes)?;
     take_places(files, directory, &mut names)?;
     files.sync_dir(directory)?;
     Ok(names)
+}
+
+/// A segment's `.log` is renamed before its indexes. They must not outlive the `.log.deleted`, since
+/// an index without a `.log` is evidence of a lost segment.
+fn remove_indexes_of_deleted(
+    files: &dyn FileSystem,
+    directory: &Path,
+    names: &mut BTreeSet<String>,
+) -> io::Result<()> {
+    let logs = names.iter().filter_map(|name| name.strip_suffix(DELETED_SUFFIX));
+    let deleted: BTreeSet<Offset> = logs
+        .filter(|log| !names.contains(*log))
+        .filter_map(|log| {
+            base_of(&log.to_owned()).filter(|base| log == file_name(*base, FileKind::Log))
+        })
+        .collect();
+    let goes = |name: &String| {
+        is_segment_file(name) && base_of(name).is_some_and(|base| deleted.contains(&base))
+    };
+    remove(files, directory, names, goes)
 }
 
 /// Finished replacements take the places of the segments in their range.

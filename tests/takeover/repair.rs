@@ -346,3 +346,17 @@ async fn a_damaged_epoch_in_the_metadata_log_is_repaired_without_loss() {
     assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("the epoch falls"));
     assert_eq!(stopped.served().await, all_but(0..0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_that_is_gone_from_a_compacted_log_is_not_taken_for_compaction() {
+    let (stopped, life) = Stopped::with_records().await;
+    life.configure("t", &[("cleanup.policy", "compact")]);
+    life.stop().await;
+    stopped.disk.remove_file(&stopped.segment("t-0", 4)).unwrap();
+    let life = stopped.node.start();
+    assert!(view(&life).is_none());
+    life.configure("t", &[("cleanup.policy", "delete")]);
+    life.stop().await;
+    assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("offsets 4 to 7"));
+    assert_eq!(stopped.served().await, all_but(4..8));
+}

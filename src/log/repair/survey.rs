@@ -43,6 +43,7 @@ pub(crate) fn survey(
         directory,
         rules,
         indexes: bases_of(&names, FileKind::OffsetIndex),
+        orphans: &bases_of(&names, FileKind::OffsetIndex) - &bases_of(&names, FileKind::Log),
         findings: Vec::new(),
         first_loss: None,
         log_end: bases.first().copied().unwrap_or(Offset::ZERO),
@@ -75,6 +76,8 @@ struct Surveyor<'a> {
     rules: &'a DamageRules,
     /// The bases of the offset indexes.
     indexes: BTreeSet<Offset>,
+    /// Those of them that have no `.log`.
+    orphans: BTreeSet<Offset>,
     findings: Vec<Finding>,
     /// Which of them is the first that loses records.
     first_loss: Option<usize>,
@@ -97,7 +100,9 @@ impl Surveyor<'_> {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        if base > self.log_end && self.rules.is_unexplained_gap(base) {
+        if self.orphan_below(base).is_some() && !self.rules.is_deleted_below(base) {
+            self.missing(base, "a segment is gone")?;
+        } else if base > self.log_end && self.rules.is_unexplained_gap(base) {
             let has_index = self.indexes.range(self.log_end..base).next().is_some();
             if !has_index && self.rules.may_be_unwritten(self.log_end) {
                 return Ok(false);
@@ -253,9 +258,16 @@ impl Surveyor<'_> {
     fn missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
         let (base, offsets) = (self.log_end, self.log_end..up_to);
         let mut finding = self.finding(base, 0..0, offsets, Kind::Missing, cause.to_owned());
-        finding.markers = self.aborts_in(base, &finding.offsets)?;
+        // In a compacted log the lost segment may begin after a gap.
+        let lost = self.orphan_below(up_to).unwrap_or(base);
+        finding.markers = self.aborts_in(lost, &finding.offsets)?;
         self.add(finding);
         Ok(())
+    }
+
+    /// The first index without a `.log` from the log end offset up to `end`.
+    fn orphan_below(&self, end: Offset) -> Option<Offset> {
+        self.orphans.range(self.log_end..).next().copied().filter(|base| *base < end)
     }
 
     fn finding(
