@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::StartError;
-use super::directories::{is_failure_of_disk, refuse_repeated};
+use super::directories::{is_failure_of_disk, refuse_lost_metadata, refuse_repeated};
 use crate::broker::FailedDirectory;
 use crate::config::BrokerSettings;
 use crate::env::Env;
@@ -62,6 +62,7 @@ impl Understanding {
             partition: log_directories.iter().find_map(|found| found.partitions().next()).cloned(),
         };
         let metadata = Understood::read(env.files.as_ref(), &found)?;
+        refuse_lost_metadata(&directories)?;
         super::unenforced::refuse_acls(&settings, metadata.image())?;
         Ok(Self { settings, directories, metadata_alone, failed, metadata })
     }
@@ -103,13 +104,14 @@ impl Understanding {
         let mut cluster = known.or_else(found);
         let mut lost_id = metadata.directory_id();
         let mut claimed: Vec<LogDirectory> = Vec::with_capacity(directories.len());
+        let is_only_directory = directories.len() == 1;
         for directory in directories {
             // Only the directory with the metadata, the first, is known to the quorum.
             let path = directory.path().to_owned();
             let directory = directory.claim(cluster.as_deref(), lost_id.take());
             let directory = match directory.and_then(|directory| {
-                // The names of the first are synced when its metadata log is opened.
-                if claimed.is_empty() { Ok(directory) } else { sync_names(directory) }
+                // Opening the metadata log syncs it too, but others must not be formatted before.
+                if is_only_directory { Ok(directory) } else { sync_names(directory) }
             }) {
                 Ok(directory) => directory,
                 Err(error) if !claimed.is_empty() && is_failure_of_disk(&error) => {

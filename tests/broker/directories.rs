@@ -282,6 +282,19 @@ async fn a_damaged_identity_takes_a_directory_offline_but_for_the_one_with_the_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lost_metadata_directory_is_not_formatted_beside_a_directory_without_partitions() {
+    let node = Node::with_directories(2);
+    node.directories.are_spoilt();
+    let life = node.start();
+    life.create("t", 1, &[]);
+    life.stop().await;
+    let first = &node.paths()[0];
+    std::fs::remove_dir_all(first).unwrap();
+    assert!(matches!(node.try_start(), Err(OpenDirectoryError::CannotServe { .. })));
+    assert!(!first.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_metadata_may_have_a_directory_of_its_own_which_holds_no_partition() {
     let node = Node { directories: DataDirectories::with_metadata_apart(2), ..Node::new() };
     let metadata = node.directories.metadata();

@@ -5,9 +5,8 @@
 //! right and complete except for the records that were hit. It is repaired, and the run then
 //! returns to the intact disk.
 //!
-//! Left out, because Kafka's formats cannot reveal it: a flipped bit in a text checkpoint or in the
-//! base offset of a batch, and damage to the last batch of an internal log, which looks like a torn
-//! write.
+//! Left out, because Kafka's formats cannot reveal it: a flipped bit in a text checkpoint, and
+//! damage to the last batch of an internal log, which looks like a torn write.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -197,7 +196,11 @@ fn lose_coordinator_directory(world: &mut World) -> Option<Victim> {
 fn lose_node_file(world: &mut World) -> Option<Victim> {
     let mut paths = non_empty_files(&world.node.disk, &[METADATA_SNAPSHOT, "meta.properties"]);
     paths.extend(LOG_DIRS.map(PathBuf::from));
-    paths.push(Path::new(LOG_DIRS[0]).join(METADATA_LOG));
+    // Without any partition, a node that has lost its metadata log is like a newly formatted one.
+    if !batches_in(&world.node.disk, |name| name != METADATA_LOG && !name.contains('.')).is_empty()
+    {
+        paths.push(Path::new(LOG_DIRS[0]).join(METADATA_LOG));
+    }
     lose(world, &world.pick(&paths)?);
     Some(Victim::Irreparable)
 }
