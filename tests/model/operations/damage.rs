@@ -22,9 +22,10 @@ use crate::{oracles, records, trace};
 
 const METADATA_LOG: &str = "__cluster_metadata-0";
 const METADATA_SNAPSHOT: &str = ".checkpoint";
+/// Not a derived file: it is the evidence of which partitions have had a log.
+const MANIFEST: &str = "-manifest";
 const COORDINATOR_LOGS: [&str; 2] = ["__consumer_offsets-", "__transaction_state-"];
-const CHECKABLE_DERIVED_FILES: [&str; 5] =
-    [".index", ".timeindex", ".txnindex", ".snapshot", "-manifest"];
+const BINARY_DERIVED_FILES: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
 const TEXT_DERIVED_FILES: [&str; 3] = ["-checkpoint", "partition.metadata", "cleanshutdown"];
 
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +38,9 @@ pub enum Damage {
     FlipInMetadataLog,
     FlipInCoordinatorLog,
     LoseCoordinatorDirectory,
-    FlipInMetadataSnapshot,
-    /// A log directory, its identity, the metadata directory or a metadata snapshot.
+    /// A metadata snapshot or a partition manifest.
+    FlipInNodeFile,
+    /// A log directory, its identity, its manifest, the metadata directory or a metadata snapshot.
     LoseNodeFile,
 }
 
@@ -52,7 +54,7 @@ impl Damage {
         Self::FlipInMetadataLog,
         Self::FlipInCoordinatorLog,
         Self::LoseCoordinatorDirectory,
-        Self::FlipInMetadataSnapshot,
+        Self::FlipInNodeFile,
         Self::LoseNodeFile,
     ];
 }
@@ -63,7 +65,7 @@ pub enum Victim {
     Log(TopicPartition),
     Directory(TopicPartition),
     InternalLog,
-    /// Only a backup helps.
+    /// `repair` has no choice for it.
     Irreparable,
 }
 
@@ -84,7 +86,7 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
     world.ledger.end_producers();
     let intact = (world.node.disk.restarted(), world.ledger.clone());
     let primary = match damage {
-        Damage::FlipInDerivedFile => flip_in_file(world, &CHECKABLE_DERIVED_FILES).and(None),
+        Damage::FlipInDerivedFile => flip_in_file(world, &BINARY_DERIVED_FILES).and(None),
         Damage::LoseDerivedFile => lose_derived_file(world).and(None),
         Damage::FlipInPartitionLog => flip_in_partition_log(world),
         Damage::LoseSegment => lose_segment(world),
@@ -92,8 +94,8 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
         Damage::FlipInMetadataLog => flip_in_internal_log(world, &[METADATA_LOG]),
         Damage::FlipInCoordinatorLog => flip_in_internal_log(world, &COORDINATOR_LOGS),
         Damage::LoseCoordinatorDirectory => lose_coordinator_directory(world),
-        Damage::FlipInMetadataSnapshot => {
-            flip_in_file(world, &[METADATA_SNAPSHOT]).map(|()| Victim::Irreparable)
+        Damage::FlipInNodeFile => {
+            flip_in_file(world, &[METADATA_SNAPSHOT, MANIFEST]).map(|()| Victim::Irreparable)
         }
         Damage::LoseNodeFile => lose_node_file(world),
     };
@@ -143,7 +145,7 @@ fn flip_in_file(world: &mut World, suffixes: &[&str]) -> Option<()> {
 }
 
 fn lose_derived_file(world: &mut World) -> Option<()> {
-    let suffixes = world.pick(&[&CHECKABLE_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
+    let suffixes = world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
     let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
     if file.ends_with("log-start-offset-checkpoint") {
         // The only record of a log start offset in the middle of a segment.
@@ -194,7 +196,8 @@ fn lose_coordinator_directory(world: &mut World) -> Option<Victim> {
 }
 
 fn lose_node_file(world: &mut World) -> Option<Victim> {
-    let mut paths = non_empty_files(&world.node.disk, &[METADATA_SNAPSHOT, "meta.properties"]);
+    let mut paths =
+        non_empty_files(&world.node.disk, &[METADATA_SNAPSHOT, MANIFEST, "meta.properties"]);
     paths.extend(LOG_DIRS.map(PathBuf::from));
     // Without any partition, a node that has lost its metadata log is like a newly formatted one.
     if !batches_in(&world.node.disk, |name| name != METADATA_LOG && !name.contains('.')).is_empty()
