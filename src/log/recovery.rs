@@ -340,11 +340,11 @@ impl<'a> Recovery<'a> {
     }
 
     /// Compaction leaves gaps between segments on purpose. Its output is on disk before it replaces
-    /// anything, and lies below the recovery point or the cleaner's checkpoint.
+    /// anything, and lies below the recovery point or the cleaner's checkpoint. A gap below the log
+    /// start offset has lost nothing.
     fn has_lost_its_end(&self, ended: &Ended, next_base: Offset) -> bool {
         let StartMode::Unclean { recovery_point } = self.args.start else { return false };
-        let may_have_gaps = self.args.settings.cleanup_policy.compact;
-        ended.was_cut || (!may_have_gaps && next_base > recovery_point.max(self.args.cleaned_to))
+        ended.was_cut || (next_base > recovery_point && self.rules.is_unexplained_gap(next_base))
     }
 
     /// A killed broker leaves the space allocated that it had reserved behind the last batch.

@@ -360,3 +360,20 @@ async fn a_segment_that_is_gone_from_a_compacted_log_is_not_taken_for_compaction
     assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("offsets 4 to 7"));
     assert_eq!(stopped.served().await, all_but(4..8));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_segment_that_is_gone_below_the_log_start_offset_is_no_damage() {
+    let (stopped, life) = Stopped::with_records().await;
+    life.stop().await;
+    let root = stopped.node.path();
+    for name in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
+        stopped.disk.remove_file(&root.join(name)).unwrap();
+    }
+    let starts = root.join("log-start-offset-checkpoint");
+    highwater::env::write_atomically(&stopped.disk, &starts, b"0\n1\nt 0 9\n").unwrap();
+    stopped.disk.remove_file(&stopped.segment("t-0", 4)).unwrap();
+    let life = stopped.node.start();
+    let offsets: Vec<i64> = life.values("t", 0, 9).await.iter().map(|(at, _)| *at).collect();
+    assert_eq!(offsets, [9, 10, 11]);
+    life.stop().await;
+}
