@@ -180,6 +180,7 @@ pub struct Turn<'a, M: Machine> {
     pub image: &'a Image,
     ids: &'a dyn Fn() -> Uuid,
     limits: &'a dyn Fn() -> SizeLimits,
+    admit_growth: &'a dyn Fn() -> bool,
     hard: &'a mut M::Hard,
     effects: &'a mut Effects<M>,
     timers: &'a mut Timers<M::Timer>,
@@ -222,12 +223,22 @@ impl<'a, M: Machine> Turn<'a, M> {
     /// A turn on a shard.
     pub fn new(parts: TurnParts<'a, M>) -> Self {
         let TurnParts { now, image, ids, hard, effects, timers } = parts;
-        Self { now, image, ids, limits: &|| SizeLimits::DEFAULT, hard, effects, timers }
+        let (limits, admit_growth) = (&|| SizeLimits::DEFAULT, &|| true);
+        Self { now, image, ids, limits, admit_growth, hard, effects, timers }
     }
 
-    /// The same turn with the limits of a real log.
-    pub(super) fn with_limits(self, limits: &'a dyn Fn() -> SizeLimits) -> Self {
-        Self { limits, ..self }
+    /// The same turn with the limits of a real log and of the memory pool.
+    pub(super) fn with_limits(
+        self,
+        limits: &'a dyn Fn() -> SizeLimits,
+        admit_growth: &'a dyn Fn() -> bool,
+    ) -> Self {
+        Self { limits, admit_growth, ..self }
+    }
+
+    /// For growth that [`Machine::grows`] cannot tell from the command. A refusal is counted and logged.
+    pub(super) fn admit_growth(&self) -> bool {
+        (self.admit_growth)()
     }
 
     /// The limit that `bytes` exceed, if any. Small sizes cost no look-up of settings.

@@ -11,6 +11,8 @@ use highwater::coordinator::transactions::{InitProducer, TransactionCommand, Tra
 use highwater::gateway::BoundGateway;
 use highwater::observe::Phase;
 use highwater::types::{Outcome, TransactionVersion};
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::broker::{Life, Node};
@@ -78,6 +80,40 @@ async fn idle_transactional_ids_make_room_for_new_ones_once_they_are_not_recent(
     assert!(matches!(init(count).await, Ok(TransactionReply::InitProducer(Ok(_)))));
     let evicted = format!("\nhighwater_transactional_ids_evicted_total {}\n", count.div_ceil(8));
     assert!(get(&life, "/metrics").await.contains(&evicted));
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn assignments_stop_growing_while_the_pool_is_full() {
+    let settings = settings(&[("group.consumer.assignment.interval.ms", "0")]);
+    let node = Node { budget_bytes: 1 << 20, settings, ..Node::new() };
+    let life = node.start();
+    let heartbeat = async |group: usize, epoch: i32| {
+        let (id, topics) = (StrBytes::from(group.to_string()), vec![StrBytes::from("t").into()]);
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(id.clone().into())
+            .with_member_id("member".into())
+            .with_member_epoch(epoch)
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(topics))
+            .with_topic_partitions(Some(Vec::new()));
+        let reply = life.broker.group_call(&id, GroupCommand::ConsumerHeartbeat(call(1, request)));
+        let Ok(GroupReply::ConsumerHeartbeat(response)) = reply.await else { panic!("refused") };
+        assert_eq!(response.error_code, 0);
+        response
+    };
+    let mut epochs = Vec::new();
+    for group in 0..40 {
+        epochs.push(heartbeat(group, 0).await.member_epoch);
+    }
+    life.create("t", 2_000, &[]);
+    let mut assigned = 0;
+    for (group, epoch) in epochs.into_iter().enumerate() {
+        let assignment = heartbeat(group, epoch).await.assignment;
+        assigned += usize::from(assignment.is_some_and(|it| !it.topic_partitions.is_empty()));
+    }
+    // Each takes at least 40 bytes for each partition, of a pool of 512 KiB.
+    assert!((1..=7).contains(&assigned), "{assigned} groups were assigned the topic");
     life.stop().await;
 }
 

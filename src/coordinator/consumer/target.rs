@@ -11,7 +11,7 @@ use crate::metadata::Image;
 use crate::types::TopicName;
 
 /// Makes the target of the group's epoch, unless the last one is too young for it: members then go on towards that one, and
-/// a later heartbeat makes the next.
+/// a later heartbeat makes the next. The same holds for a target with more partitions while there is no memory for it.
 pub(super) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
     if group.target.epoch >= group.epoch {
@@ -19,6 +19,9 @@ pub(super) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     }
     let interval_ms = limits::assignment_interval_ms(&shard.settings, turn.image, id.as_str());
     if !is_due(group, i64::from(interval_ms), turn.now.wall.get()) {
+        return;
+    }
+    if gains_partitions(turn.image, group) && !turn.admit_growth() {
         return;
     }
     let epoch = group.epoch;
@@ -35,6 +38,13 @@ pub(super) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
 fn is_due(group: &ConsumerGroup, interval_ms: i64, now_ms: i64) -> bool {
     let made_at_ms = group.target.made_at.get();
     made_at_ms <= 0 || interval_ms == 0 || now_ms >= made_at_ms.saturating_add(interval_ms)
+}
+
+/// True if the subscribed topics have more partitions than the last target.
+fn gains_partitions(image: &Image, group: &ConsumerGroup) -> bool {
+    let topics = group.topics().filter_map(|(name, _)| image.topic(name.as_str()));
+    let subscribed: usize = topics.map(|topic| topic.partitions.len()).sum();
+    subscribed > group.target.members.values().map(Vec::len).sum()
 }
 
 /// Members whose target is another one than before.

@@ -122,7 +122,7 @@ impl StateMemory {
                 coordinator,
                 bytes = self.bytes(),
                 limit_bytes = self.limit_bytes,
-                "coordinator memory is full: new groups, members, offsets or transactional ids are refused with COORDINATOR_NOT_AVAILABLE; raise highwater.memory.bytes, delete unused groups or lower offsets.retention.minutes"
+                "coordinator memory is full: new groups, members, offsets or transactional ids are refused with COORDINATOR_NOT_AVAILABLE, and larger assignments wait; raise highwater.memory.bytes, delete unused groups or lower offsets.retention.minutes"
             );
         }
     }

@@ -144,8 +144,16 @@ impl<M: Machine> Shard<M> {
 
     /// False for a command that would make the state larger while there is no memory for that.
     fn may_carry_out(&self, state: &State<M>, command: &M::Command) -> bool {
+        let NewCoordinator { memory, coordinates, .. } = &self.world.parts;
+        memory.has_room(*coordinates)
+            || !state.machine.grows(&state.hard, command)
+            || self.admit_growth()
+    }
+
+    /// False, counted and logged, while there is no memory for more state.
+    fn admit_growth(&self) -> bool {
         let NewCoordinator { memory, metrics, coordinates, .. } = &self.world.parts;
-        if memory.has_room(*coordinates) || !state.machine.grows(&state.hard, command) {
+        if memory.has_room(*coordinates) {
             return true;
         }
         metrics.coordinator_refusals.of(*coordinates).increment();
@@ -232,7 +240,7 @@ impl<M: Machine> Shard<M> {
         step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T,
     ) -> T {
         let ids = || -> Uuid { self.world.parts.env.random.uuid() };
-        let limits = || self.size_limits();
+        let (limits, admit_growth) = (|| self.size_limits(), || self.admit_growth());
         let turn = Turn::new(TurnParts {
             now,
             image,
@@ -241,7 +249,7 @@ impl<M: Machine> Shard<M> {
             effects: &mut decided.effects,
             timers: &mut state.timers,
         });
-        let result = step(&mut state.machine, &mut turn.with_limits(&limits));
+        let result = step(&mut state.machine, &mut turn.with_limits(&limits, &admit_growth));
         state.memory.set(state.machine.state_bytes(&state.hard));
         decided.turn_ends.push(decided.effects.writes.len());
         result
