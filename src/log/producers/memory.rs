@@ -187,7 +187,9 @@ impl Eviction {
     fn idle_class(&self, entry: &Entry) -> Option<Seconds> {
         let idle = self.now.abs_diff(entry.active_at);
         let dropped_bits = (Seconds::BITS - idle.leading_zeros()).saturating_sub(8);
-        let may_go = idle >= self.protected_seconds && !entry.has_open_transaction();
+        // Markers cannot be refused, so what they alone leave behind is not protected.
+        let is_protected = idle < self.protected_seconds && !entry.has_no_batch();
+        let may_go = !is_protected && !entry.has_open_transaction();
         may_go.then_some(idle >> dropped_bits << dropped_bits)
     }
 
@@ -306,4 +308,14 @@ impl Producers {
             permit.resize(self.table.bytes());
         }
     }
+}
+
+#[test]
+fn a_recent_producer_of_which_no_batch_is_known_may_be_forgotten() {
+    let (mut producers, now) = (Producers::default(), 1_000);
+    producers.table.update(crate::types::ProducerId::new(1), now, |_| ());
+    let mut census = IdleCensus::new(now, PROTECTED_SECONDS, 1);
+    census.count(&producers);
+    producers.evict(&mut census.choose());
+    assert_eq!(producers.table.len(), 0);
 }

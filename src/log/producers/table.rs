@@ -187,6 +187,11 @@ impl Entry {
         matches!(&self.state, State::Boxed(producer) if producer.transaction_start.is_some())
     }
 
+    /// True if only a marker is known of its epoch, so that no retry depends on it.
+    pub(super) fn has_no_batch(&self) -> bool {
+        matches!(&self.state, State::Compact { last_offset, .. } if last_offset.get() < 0)
+    }
+
     /// About what forgetting it frees.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + self.state.boxed_bytes()
