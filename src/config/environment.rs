@@ -33,8 +33,11 @@ pub(super) fn default_of_variable(variable: &str, text: &str) -> Option<(String,
     if variable != ROOT_LOG_LEVEL {
         return Some((to_key(variable.strip_prefix(DEFAULT_PREFIX)?), text.to_owned()));
     }
-    let level = match text.trim().to_ascii_lowercase().as_str() {
+    // Log4j allows appenders behind the level: `INFO, stdout`.
+    let level = text.split(',').next().unwrap_or(text);
+    let level = match level.trim().to_ascii_lowercase().as_str() {
         "" => return None,
+        "warning" => "warn".to_owned(),
         "fatal" => "error".to_owned(),
         "all" => "trace".to_owned(),
         level => level.to_owned(),
@@ -49,8 +52,8 @@ pub fn setting_of_variable(variable: &str) -> Option<String> {
     if is_default || NOT_SETTINGS.contains(&variable) {
         return None;
     }
-    // The image of Kafka formats with it.
-    if variable == "CLUSTER_ID" {
+    // The images of Kafka and Bitnami format with these.
+    if matches!(variable, "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID") {
         return Some("highwater.cluster.id".to_owned());
     }
     if let Some(rest) = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_")) {

@@ -78,6 +78,10 @@ fn refusal(path: &str) -> Option<&'static str> {
 fn oddity(path: &str) -> Option<&'static str> {
     if path.starts_with(['"', '\'', '\u{201c}', '\u{2018}']) {
         Some("starts with a quotation mark")
+    } else if path.starts_with('[') {
+        Some("starts with a bracket")
+    } else if path.contains('=') {
+        Some("contains an equals sign, as after a backslash at the end of a line")
     } else if path.starts_with('~') {
         Some("starts with an unexpanded ~")
     } else if path.starts_with(['$', '%']) || path.contains("/$") {

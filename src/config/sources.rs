@@ -136,6 +136,11 @@ impl Merge<'_> {
         for (name, text) in variables {
             let Some(key) = setting_of_variable(name) else { continue };
             let origin = Origin::Variable(name.clone());
+            // Compose files pass on unset variables as empty ones.
+            if name.starts_with("KAFKA_CFG_") && properties::trim(text).is_empty() {
+                self.findings.warn(&origin, &key, "is empty and is ignored");
+                continue;
+            }
             if let Some(replaced) = self.assign(&key, text, origin.clone(), Author::Operator)
                 && replaced.author == Author::Operator
                 && replaced.text != properties::trim(text)

@@ -62,7 +62,7 @@ pub(super) fn check_single_node(
         );
         Err(Conflict { key, reason })
     };
-    let (voters, servers) = (layers.list(VOTERS), layers.list(BOOTSTRAP_SERVERS));
+    let (voters, servers) = (members(layers, VOTERS), members(layers, BOOTSTRAP_SERVERS));
     let ids: BTreeSet<&str> =
         voters.iter().map(|voter| voter.split('@').next().unwrap_or(voter).trim()).collect();
     if ids.len() > 1 {
@@ -84,6 +84,13 @@ pub(super) fn check_single_node(
         return refuse(VOTERS, format!("the voter is node {voter} and this is node {node}"));
     }
     Ok(())
+}
+
+/// The entries of a list, also where they are separated by semicolons or spaces by mistake.
+fn members(layers: Layers<'_>, key: &str) -> Vec<String> {
+    let list = layers.list(key).join(",");
+    let entries = list.split(|c: char| matches!(c, ',' | ';') || c.is_whitespace());
+    entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
 }
 
 /// The setting that names the controller of a broker-only node, and that controller.

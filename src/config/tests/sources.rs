@@ -107,6 +107,22 @@ fn variables_of_bitnami_and_log4j_act_and_those_of_clients_are_quiet() {
     assert_eq!((both.settings.num_partitions, both.all_warnings().len()), (6, 1));
 }
 
+#[test]
+fn empty_variables_of_bitnami_and_appenders_of_log4j_do_not_stop_the_start() {
+    let variables = [
+        ("KAFKA_CFG_NUM_PARTITIONS", ""),
+        ("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARNING, stdout"),
+        ("KAFKA_KRAFT_CLUSTER_ID", "MkU3OEVBNTcwNTJENDM2Qk"),
+    ];
+    let loaded = from(None, &variables).unwrap();
+    assert_eq!((loaded.settings.num_partitions, &*loaded.settings.log_level), (1, "warn"));
+    let warnings = loaded.all_warnings();
+    assert!(
+        matches!(&warnings[..], [one] if one.contains("num.partitions is empty")),
+        "{warnings:?}"
+    );
+}
+
 fn wide_encodings(text: &str) -> [Vec<u8>; 4] {
     [
         text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -169,7 +185,8 @@ fn paths_that_nobody_meant_are_refused_by_name() {
     let overridden = from(Some(br"log.dirs=C:\kafka"), &[("KAFKA_LOG_DIRS", "/a")]);
     assert_eq!(directories(overridden), [PathBuf::from("/a")]);
     assert!(from(None, &[("KAFKA_LOG_DIRS", r"/a,D:\b")]).is_err());
-    for path in ["\"/data\"", "~/data", "$HOME/data", "/data # here", "/a;/b"] {
+    for path in ["\"/data\"", "~/data", "$HOME/data", "/data # here", "/a;/b", "[/a]", "/a\\\nb=c"]
+    {
         let warnings = from_file(&format!("log.dirs={path}")).unwrap().all_warnings();
         assert!(warnings.concat().contains("log.dirs"), "{path}");
     }

@@ -42,6 +42,8 @@ fn a_node_that_expects_other_nodes_is_refused() {
     for (text, key) in [
         ("node.id=1\ncontroller.quorum.voters=1@a:9093,2@b:9093,3@c:9093", "voters"),
         ("controller.quorum.voters=1@a:9093,2@b:9093", "voters"),
+        ("node.id=1\ncontroller.quorum.voters=1@a:9093 2@b:9093", "voters"),
+        ("controller.quorum.bootstrap.servers=a:9093;b:9093", "bootstrap.servers"),
         ("node.id=2\ncontroller.quorum.voters=1@a:9093", "voters"),
         ("controller.quorum.bootstrap.servers=a:9093,b:9093", "bootstrap.servers"),
         ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:9093", "bootstrap.servers"),
