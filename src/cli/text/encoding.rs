@@ -45,6 +45,19 @@ impl Decoder {
         }
     }
 
+    /// The name of the encoding if `last_line`, which has no line end, is really ASCII lines that
+    /// were appended to UTF-16.
+    pub fn misread(&self, last_line: &[u8]) -> Option<&'static str> {
+        let name = self.name()?;
+        let units = || String::from_utf8_lossy(last_line).encode_utf16().collect::<Vec<_>>();
+        let bytes: Vec<u8> = match name {
+            "UTF-16LE" => units().into_iter().flat_map(u16::to_le_bytes).collect(),
+            "UTF-16BE" => units().into_iter().flat_map(u16::to_be_bytes).collect(),
+            _ => return None,
+        };
+        is_ascii_line(&bytes).then_some(name)
+    }
+
     pub fn name(&self) -> Option<&'static str> {
         match self.state {
             State::Wide(wide) => Some(wide.name),
@@ -63,8 +76,17 @@ fn recognize(start: &[u8], is_end: bool) -> State {
         return State::Sampling;
     }
     let marked = WIDE_ENCODINGS.iter().find(|wide| sample.starts_with(wide.mark));
-    let found = marked.or_else(|| WIDE_ENCODINGS.iter().find(|wide| is_likely(wide, sample)));
+    let guessed = || WIDE_ENCODINGS.iter().find(|wide| is_likely(wide, sample));
+    let first_line = sample.split_inclusive(|byte| *byte == b'\n').next().unwrap_or(sample);
+    let found = marked.or_else(|| if is_ascii_line(first_line) { None } else { guessed() });
     found.map_or(State::Bytes, State::Wide)
+}
+
+/// True for printable ASCII and a line feed, which as UTF-16 would read as a line of CJK characters
+/// without an end.
+fn is_ascii_line(bytes: &[u8]) -> bool {
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
+    bytes.len() > 2 && bytes.ends_with(b"\n") && bytes.iter().all(is_text)
 }
 
 /// Binary data can decode without an error too, but hardly to lines of printable text.

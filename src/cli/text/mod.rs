@@ -78,6 +78,11 @@ impl LineReader {
         if rest.len() > LINE_BYTES_MAX {
             return Err(TextError::TooLong { line });
         }
+        if input.is_empty()
+            && let Some(encoding) = self.decoder.misread(rest)
+        {
+            return Err(TextError::Encoding { line, encoding });
+        }
         if input.is_empty() && (self.returns > 1 || !self.without_mark(rest).is_empty()) {
             self.end_line();
         }

@@ -44,6 +44,12 @@ fn every_line_end_and_encoding_gives_the_same_lines() {
 }
 
 #[test]
+fn input_that_begins_with_a_line_of_ascii_is_not_taken_for_utf_16() {
+    let (lines, _) = read(Mode::Text, b"ab\n\xff\xfea\0\r\0\n\0b\0\r\0\n\0", 100);
+    assert_eq!(lines[0], b"ab");
+}
+
+#[test]
 fn a_typed_line_is_complete_at_once() {
     let mut reader = LineReader::new(Mode::Text);
     reader.feed(b"a\n").unwrap();
@@ -59,7 +65,7 @@ fn other_bytes_pass_unchanged() {
 
 #[test]
 fn invalid_utf_16_ends_the_input_after_the_valid_lines() {
-    for end in [&b"b"[..], b"\x00\xd8", b"\x00\xdcb\0", b"\x00\xd8b\0"] {
+    for end in [&b"b"[..], b"\x00\xd8", b"\x00\xdcb\0", b"\x00\xd8b\0", b"plain\nlines\n"] {
         let error = TextError::Encoding { line: 2, encoding: "UTF-16LE" };
         let input = [b"\xff\xfea\0\n\0", end].concat();
         assert_eq!(read(Mode::Text, &input, 3), (vec![b"a".to_vec()], Some(error)));
