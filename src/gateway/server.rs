@@ -157,7 +157,7 @@ async fn serve(stream: TcpStream, router: Router, stop: Shutdown, limits: Limits
         routes.call(request)
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new());
+    http.timer(TokioTimer::new()).half_close(true);
     http.header_read_timeout(limits.head_within).max_buf_size(HEAD_BYTES_MAX);
     let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);

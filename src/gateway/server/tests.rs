@@ -161,3 +161,12 @@ async fn the_wildcard_address_takes_both_families() {
         TcpStream::connect((Ipv6Addr::LOCALHOST, port)).await.expect("IPv6");
     }
 }
+
+#[tokio::test]
+async fn a_peer_that_shuts_down_its_sending_side_gets_its_response() {
+    let gateway = serve_with(PATIENT).await;
+    let mut stream = send(&gateway, b"GET / HTTP/1.0\r\n\r\n").await;
+    stream.shutdown().await.expect("it is open");
+    assert!(rest(stream).await.ends_with("small"));
+    gateway.stop().await;
+}
