@@ -25,6 +25,13 @@ pub(crate) fn set(files: &dyn FileSystem, directory: &Path) {
     }
 }
 
+/// Sets the mark in a directory that no broker has locked yet, and whose files are all synced.
+pub(crate) fn create(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
+    files.open(&directory.join(LOCK_FILE), OpenMode::CreateOrTruncate)?;
+    set(files, directory);
+    Ok(())
+}
+
 /// To be called when a write or sync has failed: the kernel may have dropped dirty pages.
 pub(crate) fn clear(files: &dyn FileSystem, directory: &Path) {
     if files.boot_id().is_some() {

@@ -84,6 +84,25 @@ async fn a_topic_that_was_once_compacted_keeps_the_segments_behind_its_gaps() {
 }
 
 #[test]
+fn a_zeroed_sector_in_any_segment_of_a_restored_log_is_damage_and_no_torn_tail() {
+    for is_last in [true, false] {
+        let case = Case::new();
+        let segment = case.golden.directory("plain-0").join(FIRST_SEGMENT);
+        let mut bytes = fs::read(&segment).expect("there");
+        bytes[..80].fill(0);
+        fs::write(segment, bytes).expect("written");
+        if !is_last {
+            case.add_segment(12);
+        }
+        succeed(&case.backup(&[]));
+        succeed(&case.restore());
+        let shown = highwater(&["repair", text(&case.restored)]).stdout;
+        let shown = String::from_utf8(shown).expect("text");
+        assert!(shown.contains("plain-0") && shown.contains("Damaged logs: 1."), "{shown}");
+    }
+}
+
+#[test]
 fn a_linked_partition_is_followed_and_a_link_without_a_target_is_refused() {
     let case = Case::new();
     let (link, target) = (case.golden.directory("plain-0"), case.work.path().join("elsewhere"));

@@ -13,7 +13,7 @@ use crate::env::{EntryKind, FileSystem, write_atomically};
 use crate::log::segment_bases;
 use crate::metadata::Image;
 use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
-use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint};
+use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint, boot_mark};
 use crate::types::{Offset, Timestamp, TopicId, TopicPartition};
 
 /// How far a file's modification time can lag behind the clock: one tick of the kernel.
@@ -103,5 +103,7 @@ pub(super) fn write_recovery_points(files: &dyn FileSystem, root: &Path) -> io::
         }
     }
     let path = root.join(Checkpoint::RecoveryPoint.file_name());
-    write_atomically(files, &path, &encode_offsets(&points))
+    write_atomically(files, &path, &encode_offsets(&points))?;
+    // Nor is a write missing in the last segments, so zeros there are damage.
+    boot_mark::create(files, root)
 }
