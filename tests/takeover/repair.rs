@@ -170,6 +170,39 @@ async fn missing_segments_keep_the_partition_offline_and_their_offsets_unused() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_log_continues_above_what_its_remaining_files_name() {
+    let (stopped, life) = Stopped::with_records().await;
+    life.crash().await;
+    for base in [0, 4, 8] {
+        stopped.disk.remove_file(&stopped.segment("t-0", base)).unwrap();
+    }
+    stopped.repair(&["--recreate", "--execute"]);
+    assert!(stopped.served().await.1 >= 8);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
+    let stopped = Stopped::new();
+    let life = stopped.node.start();
+    life.create("t", 1, &[]);
+    let mut producer = Producer::begin(&life, "id", TransactionVersion::V1).await;
+    for outcome in [Outcome::Commit, Outcome::Abort, Outcome::Commit] {
+        producer.add(&life, &[("t", 0)]).await;
+        producer.send(&life).await.unwrap();
+        producer.end(&life, outcome).await;
+    }
+    life.stop().await;
+    let path = stopped.segment("t-0", 0);
+    let bytes = stopped.disk.read(&path).unwrap().unwrap();
+    let positions: Vec<usize> = scan(&bytes).map(|(position, _)| position).collect();
+    let file = stopped.disk.open(&path, OpenMode::Existing).unwrap();
+    file.write_all_at(&vec![0x55; positions[4] - positions[1]], positions[1] as u64).unwrap();
+    file.sync().unwrap();
+    stopped.repair(&["--drop-damaged", "--execute"]);
+    assert_eq!(stopped.served().await.0, [0, 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
     let (mut stopped, life) = Stopped::with_records().await;
     life.crash().await;

@@ -6,7 +6,7 @@
 //! or Kafka wrote the directory, a checkpointed offset above 0.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Lookup, PartitionRegistry};
@@ -44,7 +44,7 @@ pub(crate) struct MissingLog {
     /// Where the log was.
     pub(crate) path: PathBuf,
     pub(crate) cause: MissingCause,
-    /// The highest checkpointed offset. After a kill the log may have ended above it.
+    /// The highest offset in a checkpoint or in the name of a remaining file. After a kill the log may have ended above it.
     pub(crate) known_end: Offset,
 }
 
@@ -87,7 +87,14 @@ impl PartitionRegistry {
                 let is_replaced = other != topic_id && self.is_recorded(&name, topic_id);
                 is_replaced.then_some(MissingCause::Replaced(other))
             })?;
-            Some(MissingLog { known_end: directory.known_end(&name), name, topic_id, path, cause })
+            let named = highest_named_offset(directory.env().files.as_ref(), &path);
+            Some(MissingLog {
+                known_end: directory.known_end(&name).max(named),
+                name,
+                topic_id,
+                path,
+                cause,
+            })
         };
         let mut all: Vec<_> = self.placement.all_found().into_iter().filter_map(missing).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -174,6 +181,13 @@ impl PartitionRegistry {
     pub(super) fn is_recorded(&self, name: &TopicPartition, topic: TopicId) -> bool {
         self.directories().iter().any(|place| place.manifest().topic_of(name) == Some(topic))
     }
+}
+
+/// Snapshots and indexes are named after an offset that the log had reached.
+fn highest_named_offset(files: &dyn FileSystem, directory: &Path) -> Offset {
+    let entries = files.list(directory).unwrap_or_default();
+    let offsets = entries.iter().filter_map(|entry| entry.name.split('.').next()?.parse().ok());
+    Offset::new(offsets.max().unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Choice, Repair, offsets};
 use crate::cli::CommandError;
+use crate::log::topic_id_in;
 use crate::metadata::Image;
 use crate::metadata::journal::load_stopped;
 use crate::metadata::journal::salvage::{LaterRecords, Salvage};
@@ -70,17 +71,19 @@ impl Repair<'_> {
         )
     }
 
-    /// Partitions that have a directory and that `image` does not know.
+    /// Partitions that have a directory and that `image` does not know, by name or by topic id.
     fn disowned(&self, image: &Image) -> BTreeSet<String> {
-        let listed = self.settings.log_dirs.iter().filter_map(|path| self.files.list(path).ok());
-        let found =
-            listed.flatten().filter_map(|entry| DirectoryName::parse(&entry.name).partition());
-        let unknown = found.filter(|name| {
-            image
-                .topic(name.topic.as_str())
-                .and_then(|topic| topic.partition(name.partition))
-                .is_none()
-        });
-        unknown.map(|name| name.to_string()).collect()
+        let mut unknown = BTreeSet::new();
+        for root in &self.settings.log_dirs {
+            for entry in self.files.list(root).unwrap_or_default() {
+                let Some(name) = DirectoryName::parse(&entry.name).partition() else { continue };
+                let id = topic_id_in(&*self.files, &root.join(&entry.name)).ok().flatten();
+                let is_known = image.topic(name.topic.as_str()).is_some_and(|topic| {
+                    topic.partition(name.partition).is_some() && id.is_none_or(|id| id == topic.id)
+                });
+                unknown.extend((!is_known).then_some(entry.name));
+            }
+        }
+        unknown
     }
 }

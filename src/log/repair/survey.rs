@@ -83,8 +83,8 @@ struct Surveyor<'a> {
     first_loss: Option<usize>,
     log_end: Offset,
     leader_epoch: LeaderEpoch,
-    /// Producers with an open transaction.
-    open: BTreeMap<ProducerId, ProducerEpoch>,
+    /// Producers with an open transaction, and the first of its offsets that is still there.
+    open: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
     /// Offsets were skipped inside a segment: the topic was once compacted.
     has_gaps: bool,
 }
@@ -163,7 +163,10 @@ impl Surveyor<'_> {
         self.leader_epoch = self.leader_epoch.max(header.partition_leader_epoch);
         let id = header.producer_id;
         if !header.is_control() {
-            self.open.extend(header.is_transactional().then_some((id, header.producer_epoch)));
+            if header.is_transactional() {
+                let first = self.open.get(&id).map_or(header.base_offset, |(_, first)| *first);
+                self.open.insert(id, (header.producer_epoch, first));
+            }
             return;
         }
         self.open.remove(&id);
@@ -239,8 +242,10 @@ impl Surveyor<'_> {
         let entries = aborted_index::decode(&bytes, base).unwrap_or_default();
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
-            let epoch = *self.open.get(&entry.producer_id)?;
-            Some((entry.last_offset, marker(entry.producer_id, epoch, Outcome::Abort)))
+            // An abort that begins later is of another transaction.
+            let (epoch, first) = *self.open.get(&entry.producer_id)?;
+            let marker = marker(entry.producer_id, epoch, Outcome::Abort);
+            (entry.first_offset <= first).then_some((entry.last_offset, marker))
         });
         // Only the first of a producer ends the transaction that is open.
         let mut seen = BTreeSet::new();
@@ -250,7 +255,7 @@ impl Surveyor<'_> {
     /// A damaged marker that is no abort by the transaction index, and a commit by its own bytes.
     fn commit_in(&self, bytes: &[u8]) -> Option<Marker> {
         let header = BatchHeader::parse(bytes)?;
-        let epoch = *self.open.get(&header.producer_id)?;
+        let (epoch, _) = *self.open.get(&header.producer_id)?;
         let is_commit = read_marker(&header, bytes)?.outcome == Outcome::Commit;
         is_commit.then(|| marker(header.producer_id, epoch, Outcome::Commit))
     }
