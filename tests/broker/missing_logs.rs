@@ -113,6 +113,10 @@ async fn without_a_manifest_the_checkpoints_reveal_the_loss_and_the_directory_ma
     fs::rename(elsewhere.path(), node.path().join("t-0")).unwrap();
     clock.advance_ms(5_000);
     life.broker.run_due_jobs();
+    // It might be a copy that is not complete yet.
+    assert_offline(&life, "restart the broker").await;
+    life.stop().await;
+    let life = node.start();
     assert_eq!(not_ready(&life), None);
     assert_eq!(life.send_value("t", "value").await, Offset::new(3));
     life.stop().await;
@@ -173,6 +177,24 @@ async fn a_linked_partition_is_served_recovered_and_deleted() {
         assert!(!target.path().join(SEGMENT).exists() && target.path().join("notes.txt").exists());
         life.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_link_spares_a_successor_at_its_target_however_that_is_spelled() {
+    let (node, clock) = Node::in_frozen_time();
+    fill(&node, End::Stop).await;
+    let target = take_away(&node);
+    symlink(target.path(), node.path().join(format!("t-0.{:032}-delete", 1))).unwrap();
+    let detour = target.path().join("..").join(target.path().file_name().unwrap());
+    symlink(detour, node.path().join("t-0")).unwrap();
+    let life = node.start();
+    clock.advance_ms(60_000);
+    life.broker.run_due_jobs();
+    assert_eq!(node.names("t-0"), ["t-0"]);
+    assert_eq!(life.values("t", 0, 0).await.len(), 3);
+    life.stop().await;
+    // It checks its logs, which need the target.
+    drop(node);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -137,7 +137,8 @@ impl ClosedPartition {
 
     fn open_failed(&self, state: &mut SlotState, error: &OpenPartitionError) {
         match error {
-            OpenPartitionError::Log(OpenError::Damaged { file, reason }) if !self.is_missing() => {
+            // Final until the next start: files that come back may be half copied.
+            OpenPartitionError::Log(OpenError::Damaged { file, reason }) => {
                 state.damage = Some((file.clone(), reason.clone()));
             }
             OpenPartitionError::Log(_) => {}
@@ -155,9 +156,7 @@ impl ClosedPartition {
         } else {
             self.report_offline(error);
         }
-        if (no_room.is_some() || self.is_missing())
-            && !std::mem::replace(&mut state.reopen_is_planned, true)
-        {
+        if no_room.is_some() && !std::mem::replace(&mut state.reopen_is_planned, true) {
             let job = Job::Reopen(self.topic.id, self.slot.index);
             self.registry.agenda.plan(REOPEN_INTERVAL_MS, job);
         }
@@ -236,7 +235,7 @@ impl ClosedPartition {
         self.slot.is_missing.store(missing.is_some(), Ordering::Relaxed);
         if let Some(cause) = missing {
             let reason = format!(
-                "{cause}; restore it, reset the partition with `highwater repair`, or delete the topic"
+                "{cause}; restore it and restart the broker, reset the partition with `highwater repair`, or delete the topic"
             );
             return Err(OpenError::Damaged { file: path, reason }.into());
         }

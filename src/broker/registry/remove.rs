@@ -14,7 +14,7 @@ use crate::broker::partition::Partition;
 use crate::broker::topic_partitions::{Slot, TopicPartitions};
 use crate::broker::topics::is_internal;
 use crate::env::{FileSystem, is_no_room};
-use crate::log::remove_log_files;
+use crate::log::{remove_log_files, topic_id_in};
 use crate::storage::deleted_name;
 use crate::types::{TopicId, TopicPartition};
 
@@ -140,7 +140,10 @@ pub(in crate::broker) fn remove_deleted_directory(
     };
     if let Some(target) = files.link_target(path)? {
         // `t-0.<id>-delete` was `t-0`; an operator may have linked that name to the target again.
-        let is_reused = files.link_target(&path.with_extension(""))? == Some(target);
+        let live = path.with_extension("");
+        let topic = |path: &Path| topic_id_in(files, path).ok().flatten();
+        let is_reused = files.link_target(&live)? == Some(target)
+            || topic(path).is_some_and(|id| topic(&live) == Some(id));
         if !is_reused {
             ignore_missing(remove_log_files(files, path))?;
         }
