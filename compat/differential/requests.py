@@ -82,7 +82,7 @@ class Maker:
     def name_settings_of_brokers(self, request):
         """Brokers have many settings, and each its own: the script asks for those that it names."""
         for one in request.value.get("Resources") or () if request.api.name == "DescribeConfigs" else ():
-            if one["ResourceType"] == BROKER and one["ConfigurationKeys"] is None:
+            if one["ResourceType"] == BROKER and not one["ConfigurationKeys"]:
                 one["ConfigurationKeys"] = ["message.max.bytes"]
 
     def plain(self, api, version, **fixed):
@@ -162,7 +162,7 @@ def without_repetition(one, made):
 
 
 TWICE = "named twice"
-IDENTITY = ("Name", "Topic", "TopicId", "Path", "PartitionIndex", "Partition", "Index", "ResourceType", "ResourceName")
+IDENTITY = ("GroupId", "Name", "Topic", "TopicId", "Path", "PartitionIndex", "Partition", "Index", "ResourceType", "ResourceName")
 
 
 def names_twice(value):
