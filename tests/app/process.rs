@@ -167,6 +167,6 @@ pub(crate) fn refused_with(
     variables: &[(&str, &str)],
 ) -> (Option<i32>, String) {
     let mut command = command();
-    let output = command.args(arguments).envs(variables.iter().copied()).output().unwrap();
-    (output.status.code(), String::from_utf8(output.stderr).unwrap())
+    let output = command.args(arguments).envs(variables.iter().copied()).output().expect("it runs");
+    (output.status.code(), String::from_utf8(output.stderr).expect("text"))
 }
