@@ -264,6 +264,7 @@ impl Drop for LockedFile {
         if let Some(path) = self.made.take()
             // Before the lock is let go: whoever comes next makes a file of its own.
             && let Err(error) = self.env.files.remove_file(&path)
+            && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(file = %path.display(), %error, "a lock file stays behind");
         }

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use tokio::task::JoinError;
+
 use super::{Lookup, PartitionRegistry, Readable};
 use crate::broker::partition::Partition;
 use crate::env;
@@ -47,9 +49,9 @@ impl PartitionRegistry {
         };
         let tasks: Vec<_> = lookups.chunks(share).map(open).collect();
         for task in tasks {
-            if let Err(failed) = task.await {
-                // Blocking work is never cancelled.
-                std::panic::resume_unwind(failed.into_panic());
+            // Only a runtime that shuts down cancels blocking work.
+            if let Err(Ok(panic)) = task.await.map_err(JoinError::try_into_panic) {
+                std::panic::resume_unwind(panic);
             }
         }
     }

@@ -147,7 +147,9 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
 fn read_all_logs(disk: &Arc<dyn FileSystem>, broker: &Broker) -> Vec<String> {
     let mut damage = Vec::new();
     for log in broker.partitions.stored_logs() {
-        let findings = match find_damage(disk, &log) {
+        // A move that the trial start has finished has this name only on its overlay.
+        let files = if matches!(disk.stat(&log.path), Ok(None)) { &broker.env.files } else { disk };
+        let findings = match find_damage(files, &log) {
             Ok(found) => {
                 found.iter().flat_map(|it| &it.findings).map(ToString::to_string).collect()
             }
