@@ -32,6 +32,8 @@ pub fn heal(world: &mut World, shutdown: Shutdown) {
         restart(world, shutdown, None);
     } else {
         world.node.end_exhaustion();
+        // A coordinator waits a second before it loads a failed shard again, and a request may wait for that.
+        world.advance_clock(1_000);
     }
 }
 
