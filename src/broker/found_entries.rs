@@ -62,6 +62,11 @@ pub(super) fn add_absent(
             }
             let Some(topic) = image.topic(name.topic.as_str()) else { continue };
             let Some(state) = topic.partition(name.partition) else { continue };
+            // An unfinished move leaves checkpoint entries, but no manifest entry, in its target.
+            let is_listed = |it: &Arc<DataDirectory>| it.manifest().topic_of(name).is_some();
+            if !recorded.contains_key(name) && directories.iter().any(is_listed) {
+                continue;
+            }
             // If the metadata names a log directory that is unavailable, the log may well be there.
             let place = match state.directory_of(node) {
                 Some(id) => directories.iter().find(|directory| directory.id() == id),

@@ -198,6 +198,21 @@ async fn a_deleted_link_spares_a_successor_at_its_target_however_that_is_spelled
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_stopped_move_left_of_a_deleted_topic_is_no_lost_log_of_its_successor() {
+    let node = Node::with_directories(2);
+    fill(&node, End::Stop).await;
+    let target = node.paths().into_iter().find(|path| !path.join("t-0").exists()).unwrap();
+    let life = node.start();
+    life.delete("t");
+    life.create("t", 1, &[]);
+    life.crash().await;
+    fs::write(target.join("recovery-point-offset-checkpoint"), "0\n1\nt 0 3\n").unwrap();
+    let life = node.start();
+    assert_eq!(life.send_value("t", "value").await, Offset::ZERO);
+    life.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_linked_partition_moves_and_is_missed_in_its_new_place() {
     let node = Node::with_directories(2);
     fill(&node, End::Stop).await;
