@@ -17,6 +17,7 @@ from .world import HIGHWATER, KAFKA, SIDES, Pair, Twins
 NODE = 0
 SETTINGS = ["node.id=0", "num.partitions=2", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1", "log.cleaner.enable=false", "log.retention.ms=-1",
+            "log.initial.task.delay.ms=86400000", "log.retention.check.interval.ms=86400000",
             "num.network.threads=1", "num.io.threads=4"]
 OURS = ["highwater.durability=os"]
 """As Kafka does it: what is appended is seen at once."""
