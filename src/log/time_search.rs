@@ -47,7 +47,7 @@ impl LogView {
         while let Some(start) = scan.next()? {
             let start = start
                 .inspect_err(|corrupt| segment.files.report_corruption(&corrupt.to_string()))?;
-            if start.max_timestamp < time {
+            if start.max_timestamp < time || start.last_offset < self.log_start {
                 continue;
             }
             let is_hit = |offset, timestamp| timestamp >= time && offset >= self.log_start;

@@ -51,7 +51,7 @@ use self::runner::Case;
 
 const FIXED_SEEDS: Range<u64> = 0..20;
 /// These found a fault. They are of value only as long as the generator draws the same operations.
-const REGRESSION_SEEDS: [u64; 1] = [2_663_606_113];
+const REGRESSION_SEEDS: [u64; 2] = [2_663_606_113, 72_027_950];
 
 #[test]
 fn the_broker_keeps_everything_it_acknowledged() {
