@@ -297,6 +297,32 @@ fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
 }
 
 #[test]
+fn what_a_failed_sync_has_left_in_the_page_cache_is_copied_again() {
+    for seed in 0..SEEDS {
+        println!("seed {seed}");
+        let disk = SimulatedDisk::new();
+        let (mut writer, mut log) = begun(&disk, seed);
+        let active = disk
+            .all_files()
+            .into_iter()
+            .filter(|path| path.extension() == Some("log".as_ref()))
+            .max();
+        let Some(active) = active.filter(|path| disk.read(path).unwrap() != Some(Vec::new()))
+        else {
+            continue;
+        };
+        let mut copy = begin(&disk);
+        copy.catch_up(&log.copy_source(), &Steps::all()).unwrap();
+        disk.fail_next_sync(
+            &target().join(active.with_extension("log.cleaned").file_name().unwrap()),
+        );
+        assert!(copy.sync().is_err());
+        copied(&disk, &mut writer, &mut log);
+        assert_opens_as(&disk.crashed(seed), &state(&log));
+    }
+}
+
+#[test]
 fn a_target_without_room_or_that_fails_leaves_the_log_as_it_is() {
     for seed in 0..SEEDS {
         println!("seed {seed}");

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::segment_copy::{Before, IndexTail, SegmentCopy, Target, copy_snapshot, is_of};
+use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_of};
 use super::{CopyError, CopySource};
 use crate::env::{File, FileSystem, write_atomically};
 use crate::log::append::{LEADER_EPOCHS, PARTITION_METADATA};
@@ -21,8 +21,6 @@ use crate::types::{Offset, TopicId};
 pub struct LogCopy {
     target: Target,
     segments: BTreeMap<Offset, SegmentCopy>,
-    /// Segments that an earlier life copied, perhaps in part.
-    remains: BTreeSet<Offset>,
     snapshots: BTreeSet<Offset>,
     unsynced: Vec<Arc<dyn File>>,
     /// Where the view of the last pass ended.
@@ -30,23 +28,22 @@ pub struct LogCopy {
 }
 
 impl LogCopy {
-    /// Begins a copy in `directory`, or goes on with what an earlier life left there. Blocks.
+    /// Begins a copy in `directory`, in place of what an earlier attempt left there. Blocks.
     pub fn begin(
         files: &Arc<dyn FileSystem>,
         directory: &Path,
         topic: TopicId,
     ) -> Result<Self, CopyError> {
         let target = Target { files: Arc::clone(files), directory: directory.into() };
-        let mut copy = Self {
+        let copy = Self {
             target,
             segments: BTreeMap::new(),
-            remains: BTreeSet::new(),
             snapshots: BTreeSet::new(),
             unsynced: Vec::new(),
             end: Offset::ZERO,
         };
         files.create_dir_all(directory).map_err(CopyError::of_target)?;
-        copy.look_at_remains()?;
+        copy.remove_remains()?;
         // Tells every later life whose copy it is.
         let metadata = directory.join(PARTITION_METADATA);
         write_atomically(files.as_ref(), &metadata, &partition_metadata::encode(topic))
@@ -57,20 +54,13 @@ impl LogCopy {
         Ok(copy)
     }
 
-    /// Keeps what may be compared, and removes the rest.
-    fn look_at_remains(&mut self) -> Result<(), CopyError> {
-        let listed = self.target.files.list(&self.target.directory);
-        let is_snapshot =
-            |name: &str| name.ends_with(&format!(".{}", FileKind::Snapshot.extension()));
-        for entry in listed.map_err(CopyError::of_target)? {
-            match base_of(&entry.name) {
-                Some(base) if !is_snapshot(&entry.name) => {
-                    self.remains.insert(base);
-                }
-                Some(_) | None => self.target.remove(&self.target.directory.join(&entry.name))?,
-            }
-        }
-        Ok(())
+    /// None of it can be trusted: after a failed sync the page cache shows bytes that the disk
+    /// does not have, and that no later sync writes.
+    fn remove_remains(&self) -> Result<(), CopyError> {
+        let Target { files, directory } = &self.target;
+        let entries = files.list(directory).map_err(CopyError::of_target)?;
+        let mut remains = entries.iter().filter(|entry| entry.name != PARTITION_METADATA);
+        remains.try_for_each(|entry| self.target.remove(&directory.join(&entry.name)))
     }
 
     /// Where it lies.
@@ -175,10 +165,8 @@ impl LogCopy {
             there.get(base).is_none_or(|files| !is_of(copy, files))
         };
         let gone = self.segments.iter().filter(is_gone).map(|(base, _)| *base);
-        let remains = self.remains.iter().filter(|base| !there.contains_key(base)).copied();
-        for base in gone.chain(remains).collect::<Vec<_>>() {
+        for base in gone.collect::<Vec<_>>() {
             self.segments.remove(&base);
-            self.remains.remove(&base);
             self.target.remove_segment(base)?;
         }
         Ok(())
@@ -187,9 +175,8 @@ impl LogCopy {
     fn copy_of(&mut self, segment: &Segment) -> Result<&mut SegmentCopy, CopyError> {
         let base = segment.base;
         if !self.segments.contains_key(&base) {
-            let before = if self.remains.remove(&base) { Before::Remains } else { Before::Nothing };
             let files = Arc::clone(&segment.files);
-            let copy = SegmentCopy::begin(files, base, self.target.clone(), before)?;
+            let copy = SegmentCopy::begin(files, base, self.target.clone())?;
             self.segments.insert(base, copy);
         }
         Ok(self.segments.get_mut(&base).expect("just put there"))

@@ -12,7 +12,7 @@
 //!    [`Log::relocate`] and [`Log::moved`].
 //!
 //! A file that is being copied ends with `.cleaned` until it is whole, so that a Kafka that finds an unfinished copy removes it
-//! and goes on from the last whole segment. An unfinished copy that is found again is compared and completed.
+//! and goes on from the last whole segment. An unfinished copy that is found again is started anew.
 //!
 //! What is copied from where:
 //!

@@ -13,15 +13,6 @@ use crate::types::{Offset, Timestamp};
 /// Copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Whether files of an earlier life may lie in the place of the copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Before {
-    /// Nothing.
-    Nothing,
-    /// Perhaps some of the same bytes: only what differs is written.
-    Remains,
-}
-
 /// One segment in the copy.
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
@@ -69,18 +60,8 @@ impl SegmentCopy {
         of: SegmentFilesRef,
         base: Offset,
         target: Target,
-        before: Before,
     ) -> Result<Self, CopyError> {
         let path = target.path(base, FileKind::Log, Suffix::Cleaned);
-        if before == Before::Remains {
-            let whole = target.path(base, FileKind::Log, Suffix::None);
-            match target.files.rename(&whole, &path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(CopyError::of_target(error));
-                }
-                _ => {}
-            }
-        }
         let log = target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::of_target)?;
         let copy =
             Self { of, base, target, log: Some(log), log_bytes: 0, named: false, whole: false };
@@ -199,7 +180,7 @@ impl SegmentCopy {
         self.target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::of_target)
     }
 
-    /// What remains of an earlier copy may be longer.
+    /// The `.log`, at exactly the length that was copied.
     fn cut_log(&self) -> Result<Arc<dyn File>, CopyError> {
         let log = self.log.as_ref().expect("open until the segment is whole");
         log.set_len(self.log_bytes).map_err(CopyError::of_target)?;
@@ -236,17 +217,15 @@ pub(in crate::log) struct IndexTail {
     pub(in crate::log) entries: Vec<u8>,
 }
 
-/// Makes `range` of the target equal to that of the source; bytes that are equal already are not written.
+/// Makes `range` of the target equal to that of the source.
 fn copy_range(
     source: &dyn File,
     target: &dyn File,
     range: std::ops::Range<u64>,
     pace: &dyn Pace,
 ) -> Result<(), CopyError> {
-    let there = target.len().map_err(CopyError::of_target)?;
     let size = CHUNK_BYTES.min(usize::try_from(range.end - range.start).unwrap_or(CHUNK_BYTES));
     let mut buffer = vec![0; size];
-    let mut compared = Vec::new();
     let mut at = range.start;
     while at < range.end {
         let left = usize::try_from(range.end - at).unwrap_or(usize::MAX);
@@ -255,15 +234,7 @@ fn copy_range(
         if read == 0 {
             return Err(CopyError::Source(io::ErrorKind::UnexpectedEof.into()));
         }
-        let chunk = &chunk[..read];
-        compared.resize(if at < there { read } else { 0 }, 0);
-        let same = at < there && {
-            let had = target.read_at(&mut compared, at).map_err(CopyError::of_target)?;
-            compared[..had] == *chunk
-        };
-        if !same {
-            target.write_all_at(chunk, at).map_err(CopyError::of_target)?;
-        }
+        target.write_all_at(&chunk[..read], at).map_err(CopyError::of_target)?;
         at += read as u64;
         pace.go_on(read as u64).map_err(|_| CopyError::Stopped)?;
     }
