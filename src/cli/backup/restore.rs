@@ -358,7 +358,7 @@ fn member(
     Ok(())
 }
 
-/// Where the bytes of a member go: into a new file, or nowhere if an earlier attempt has written it.
+/// Where the bytes of a member go: into a file, or nowhere if the archive is only checked.
 struct Sink {
     target: Option<Target>,
     position: u64,
@@ -368,7 +368,8 @@ struct Sink {
 struct Target {
     path: PathBuf,
     file: Arc<dyn File>,
-    /// Has its name already: what comes is compared, and written where it differs.
+    /// Has its name already. It is written again: after a failed sync, bytes that look right may
+    /// be only in the page cache.
     is_there: bool,
 }
 
@@ -391,11 +392,7 @@ impl Sink {
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(target) = &self.target {
-            let mut found = vec![0; if target.is_there { bytes.len() } else { 0 }];
-            target.file.read_at(&mut found, self.position)?;
-            if found != bytes {
-                target.file.write_all_at(bytes, self.position)?;
-            }
+            target.file.write_all_at(bytes, self.position)?;
         }
         self.crc = crc32c::crc32c_append(self.crc, bytes);
         self.position += bytes.len() as u64;
