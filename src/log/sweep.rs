@@ -52,13 +52,13 @@ fn remove_indexes_of_deleted(
     directory: &Path,
     names: &mut BTreeSet<String>,
 ) -> io::Result<()> {
-    let logs = names.iter().filter_map(|name| name.strip_suffix(DELETED_SUFFIX));
-    let deleted: BTreeSet<Offset> = logs
-        .filter(|log| !names.contains(*log))
-        .filter_map(|log| {
-            base_of(&log.to_owned()).filter(|base| log == file_name(*base, FileKind::Log))
-        })
-        .collect();
+    // `<base>.log.deleted`, or `<base>.log.<number>.deleted` of a segment that the cleaner wrote.
+    let deleted_log = |name: &String| {
+        let base = base_of(name).filter(|_| name.ends_with(DELETED_SUFFIX))?;
+        let log = file_name(base, FileKind::Log);
+        (name.starts_with(&log) && !names.contains(&log)).then_some(base)
+    };
+    let deleted: BTreeSet<Offset> = names.iter().filter_map(deleted_log).collect();
     let goes = |name: &String| {
         is_segment_file(name) && base_of(name).is_some_and(|base| deleted.contains(&base))
     };
@@ -160,4 +160,19 @@ pub(super) fn base_of(name: &String) -> Option<Offset> {
     let base = digits.parse().ok().filter(|_| named).map(Offset::new)?;
     debug_assert!(name.starts_with(&file_name(base, FileKind::Log)[..20]));
     Some(base)
+}
+
+#[test]
+fn no_index_outlives_a_log_whose_deletion_has_begun() {
+    for suffix in ["log.deleted", "log.7.deleted"] {
+        let files = crate::env::Overlay::new(Arc::new(crate::env::Disk));
+        let directory = Path::new("/in-memory");
+        let names = [suffix, "index", "timeindex"].map(|suffix| format!("{:020}.{suffix}", 4));
+        files.create_dir_all(directory).unwrap();
+        for name in &names {
+            files.open(&directory.join(name), OpenMode::CreateNew).unwrap();
+        }
+        let left = finish_replacements(&files, directory, names.into()).unwrap();
+        assert_eq!(left, BTreeSet::new(), "{suffix}");
+    }
 }
