@@ -32,6 +32,19 @@ impl PartitionRegistry {
         self.write_locked(directory, kind)
     }
 
+    /// Writes the log start offsets now. If their checkpoint was lost, that needs every log of the
+    /// directory to be open. Blocks.
+    pub(super) fn persist_log_starts(
+        self: &Arc<Self>,
+        directory: &Arc<DataDirectory>,
+    ) -> io::Result<()> {
+        if self.lacks_log_starts(directory) {
+            // A log that cannot be opened reports that itself.
+            self.unopened(directory).iter().for_each(|closed| drop(closed.open()));
+        }
+        self.write_checkpoint(directory, Checkpoint::LogStart)
+    }
+
     /// Rewrites all checkpoints of `directory` if they may hold stale entries. Blocks.
     pub(super) fn purge_checkpoints(
         self: &Arc<Self>,

@@ -11,7 +11,6 @@ use super::registry::Lookup;
 use super::step::{Step, off_thread};
 use super::sync_wait::SyncWait;
 use crate::env::is_no_room;
-use crate::storage::Checkpoint;
 use crate::types::Offset;
 
 /// What is to be deleted from one partition.
@@ -74,8 +73,7 @@ impl Broker {
             if !opened.iter().any(inside) {
                 continue;
             }
-            let Err(error) = self.partitions.write_checkpoint(directory, Checkpoint::LogStart)
-            else {
+            let Err(error) = self.partitions.persist_log_starts(directory) else {
                 continue;
             };
             for (result, one) in results.iter_mut().zip(opened).filter(|(_, one)| inside(one)) {

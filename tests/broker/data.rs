@@ -787,3 +787,22 @@ async fn a_fetch_sleeps_whose_partition_somebody_else_has_opened_since_it_was_lo
         life.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_records_are_checkpointed_although_the_checkpoint_was_lost_and_other_logs_are_closed()
+ {
+    let node = Node::new();
+    let life = node.start();
+    for topic in ["a", "b"] {
+        life.create(topic, 1, &[]);
+        life.send_value(topic, "value").await;
+    }
+    life.stop().await;
+    let checkpoint = node.path().join("log-start-offset-checkpoint");
+    std::fs::remove_file(&checkpoint).unwrap();
+    let life = node.start();
+    let delete = DeleteRecords { partition: life.find("a", 0), before: Offset::new(1) };
+    assert!(only(life.broker.delete_records(vec![delete], LONG).finish().await).is_ok());
+    assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\na 0 1\n");
+    life.stop().await;
+}
