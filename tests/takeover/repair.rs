@@ -191,10 +191,13 @@ async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
         producer.send(&life).await.unwrap();
         producer.end(&life, outcome).await;
     }
+    // EndTxn is answered before the marker is written; the next transaction waits for it.
+    producer.add(&life, &[("t", 0)]).await;
     life.stop().await;
     let path = stopped.segment("t-0", 0);
     let bytes = stopped.disk.read(&path).unwrap().unwrap();
     let positions: Vec<usize> = scan(&bytes).map(|(position, _)| position).collect();
+    assert_eq!(positions.len(), 6, "three batches and their markers");
     let file = stopped.disk.open(&path, OpenMode::Existing).unwrap();
     file.write_all_at(&vec![0x55; positions[4] - positions[1]], positions[1] as u64).unwrap();
     file.sync().unwrap();
