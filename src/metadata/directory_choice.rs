@@ -25,7 +25,7 @@ pub struct LogDirectories {
 }
 
 impl LogDirectories {
-    /// The directories of `node`, which hold what the image says. Nothing is wished for.
+    /// The directories of `node` with their partition counts from the image, and no requested placement.
     pub fn new(usable: Vec<DirectoryId>, node: BrokerId, image: &Image) -> Self {
         let mut all = Self { usable, wishes: HashMap::new(), node, partitions: HashMap::new() };
         image.topics.values().for_each(|topic| all.replace(None, Some(topic)));

@@ -12,7 +12,7 @@
 //!    [`Log::relocate`] and [`Log::moved`].
 //!
 //! A file that is being copied ends with `.cleaned` until it is whole, so that a Kafka that finds an unfinished copy removes it
-//! and goes on from the last whole segment. An unfinished copy that is found again is started anew.
+//! and goes on from the last whole segment. After a restart, an unfinished copy starts from the first byte.
 //!
 //! What is copied from where:
 //!
