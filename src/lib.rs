@@ -1,17 +1,30 @@
 //! Highwater: a Kafka-wire-compatible broker in one binary, with Kafka's own files on disk.
 //!
-//! The layers and what each may import are described in `ARCHITECTURE.md` and held by `tests/tidy.rs`.
+//! To embed a broker, load its settings with [`config`], pass them and an [`env::Env`] to
+//! [`app::start`], and keep the returned [`app::Running`] until you stop it.
+//!
+//! The other modules are internals and are hidden from these docs. Their released paths keep
+//! compiling. `ARCHITECTURE.md` describes them, and `tests/tidy` enforces their layering.
 
 pub mod app;
+#[doc(hidden)]
 pub mod broker;
+#[doc(hidden)]
 pub mod cli;
 pub mod config;
+#[doc(hidden)]
 pub mod coordinator;
 pub mod env;
+#[doc(hidden)]
 pub mod gateway;
+#[doc(hidden)]
 pub mod kafka;
+#[doc(hidden)]
 pub mod log;
+#[doc(hidden)]
 pub mod metadata;
+#[doc(hidden)]
 pub mod observe;
+#[doc(hidden)]
 pub mod storage;
 pub mod types;
