@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 pub(crate) use budget::Pool;
 pub use budget::{ByteBudget, BytePermit, GrowingPermit, NotCovered};
-pub use clock::{Clock, ManualClock, SystemClock};
+pub use clock::{Clock, Elapsed, ManualClock, Sleep, SystemClock, Timeout};
 pub use disk::Disk;
 pub use files::{
     Cached, DirEntry, DiskSpace, EntryKind, File, FileLock, FileStat, FileSystem, LockError,

@@ -1,0 +1,69 @@
+//! The wall clock for timestamps, the monotonic clock for durations, and timers.
+
+mod manual;
+#[cfg(test)]
+mod tests;
+mod timeline;
+mod timer;
+
+use std::fmt::Debug;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+pub use manual::ManualClock;
+pub use timer::{Elapsed, Sleep, Timeout};
+
+use crate::types::Timestamp;
+
+/// The broker's source of time.
+pub trait Clock: Send + Sync + Debug {
+    /// Returns the milliseconds since the Unix epoch. This clock may jump forward or backward.
+    fn wall(&self) -> Timestamp;
+
+    /// Returns the time since an arbitrary origin. This clock never goes backward.
+    fn monotonic(&self) -> Duration;
+
+    /// Returns a future that completes `duration` after this call.
+    ///
+    /// # Panics
+    ///
+    /// The default implementation uses Tokio's timer and panics outside a Tokio runtime.
+    fn sleep(&self, duration: Duration) -> Sleep {
+        Sleep::system(duration)
+    }
+}
+
+impl dyn Clock + '_ {
+    /// Runs `future` for at most `duration`, measured from this call.
+    ///
+    /// The future is polled before the deadline is checked, so a future that is ready always
+    /// succeeds, even with a zero `duration`.
+    pub fn timeout<F: IntoFuture>(&self, duration: Duration, future: F) -> Timeout<F::IntoFuture> {
+        Timeout::new(self.sleep(duration), future.into_future())
+    }
+}
+
+/// The operating system's clocks, with Tokio's timers.
+#[derive(Debug)]
+pub struct SystemClock {
+    origin: Instant,
+}
+
+impl Default for SystemClock {
+    #[expect(clippy::disallowed_methods, reason = "the only reader of the system clock")]
+    fn default() -> Self {
+        Self { origin: Instant::now() }
+    }
+}
+
+impl Clock for SystemClock {
+    #[expect(clippy::disallowed_methods, reason = "the only reader of the system clock")]
+    fn wall(&self) -> Timestamp {
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+        let millis = since_epoch.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX));
+        Timestamp::new(millis)
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.origin.elapsed()
+    }
+}
