@@ -5,7 +5,7 @@ use std::io;
 
 use super::DirtyRange;
 use crate::config::TopicSettings;
-use crate::log::view::LogView;
+use crate::log::read::view::LogView;
 use crate::types::{Offset, Timestamp};
 
 /// Where a log stands outside of its view.

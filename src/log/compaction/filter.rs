@@ -18,13 +18,13 @@ use super::rewrite::{self, rewrite_batch, rewrite_messages};
 use super::spill::NumberedRecords;
 use super::superseded::Superseded;
 use super::transactions::{MarkerFate, Transactions};
-use crate::log::batch::{BatchHeader, HEADER_LEN};
+use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
+use crate::log::codec::legacy::{LegacyDamage, LegacyMessages};
+use crate::log::codec::marker::read_marker;
+use crate::log::codec::reader::{ReadRecordError, STORED_BYTES_MAX, each_record};
+use crate::log::codec::record::Record;
+use crate::log::codec::scan::{BatchDamage, StoredBatch};
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::legacy::{LegacyDamage, LegacyMessages};
-use crate::log::marker::read_marker;
-use crate::log::reader::{ReadRecordError, STORED_BYTES_MAX, each_record};
-use crate::log::record::Record;
-use crate::log::scan::{BatchDamage, StoredBatch};
 use crate::types::{Offset, Timestamp};
 
 /// What one round goes by.

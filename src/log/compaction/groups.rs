@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::config::TopicSettings;
 use crate::log::format::{offset_index, time_index};
-use crate::log::index::EntryCounts;
+use crate::log::segment::index::EntryCounts;
 use crate::types::Offset;
 
 /// A segment as grouping sees it.

@@ -1,6 +1,6 @@
 //! The batches from which the state of producers is known, so that a recovery finds it again (Kafka's `LastRecord`).
 
-use crate::log::batch::BatchHeader;
+use crate::log::codec::batch::BatchHeader;
 use crate::types::{Offset, ProducerEpoch, ProducerId};
 
 /// Of each producer that a log remembers, where its newest batch lies; ordered by id.

@@ -6,14 +6,14 @@ use super::spill::Spill;
 use super::superseded::Superseded;
 use super::transactions::Transactions;
 use super::{CleanError, DirtyRange, Pace};
-use crate::log::batch::{BatchHeader, HEADER_LEN};
-use crate::log::check::compacted_bytes_max;
-use crate::log::legacy::LegacyMessages;
-use crate::log::marker::read_marker;
-use crate::log::reader::each_record;
-use crate::log::record::Record;
-use crate::log::scan::StoredBatch;
+use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
+use crate::log::codec::legacy::LegacyMessages;
+use crate::log::codec::marker::read_marker;
+use crate::log::codec::reader::each_record;
+use crate::log::codec::record::Record;
+use crate::log::codec::scan::StoredBatch;
 use crate::log::segment::Segment;
+use crate::log::validation::compacted_bytes_max;
 use crate::types::Offset;
 
 /// Fills the map, or the temporary file in its place.

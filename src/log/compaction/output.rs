@@ -7,12 +7,12 @@ use std::sync::Arc;
 use super::CleanError;
 use super::source::CleaningSource;
 use crate::env::File;
-use crate::log::active::{ActiveSegment, ActiveState, Incoming};
-use crate::log::batch_start::BatchStart;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::index::{EntryCounts, SegmentIndex};
+use crate::log::read::txn_index_rebuild::put_empty_index;
+use crate::log::segment::active::{ActiveSegment, ActiveState, Incoming};
+use crate::log::segment::header_scan::BatchStart;
+use crate::log::segment::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
-use crate::log::unindexed::put_empty_index;
 use crate::types::{Offset, Timestamp};
 
 /// Where producers wait for syncs, the output goes to the disk in such pieces, one at a time. Each of their syncs also waits for what

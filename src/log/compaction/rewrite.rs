@@ -6,15 +6,15 @@
 use std::io;
 
 use crate::config::{Codec, TimestampType};
-use crate::log::batch::{
+use crate::log::codec::batch::{
     BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, codec_of, compute_crc, make_attributes,
     set_crc,
 };
-use crate::log::compress::Compression;
-use crate::log::legacy::{LegacyMessages, LegacyRecord};
-use crate::log::reader::{ReadRecordError, STORED_BYTES_MAX, each_record};
-use crate::log::record::{Headers, Record};
-use crate::log::scan::StoredBatch;
+use crate::log::codec::compress::Compression;
+use crate::log::codec::legacy::{LegacyMessages, LegacyRecord};
+use crate::log::codec::reader::{ReadRecordError, STORED_BYTES_MAX, each_record};
+use crate::log::codec::record::{Headers, Record};
+use crate::log::codec::scan::StoredBatch;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// Why a batch cannot be written anew.

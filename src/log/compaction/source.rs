@@ -11,12 +11,12 @@ use super::CleanError;
 use super::last_records::{LastRecord, LastRecords};
 use crate::config::{Durability, TopicSettings};
 use crate::env::Env;
-use crate::log::batch_reader::BatchReader;
+use crate::log::codec::scan::StoredBatch;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::log::Log;
-use crate::log::scan::StoredBatch;
+use crate::log::read::view::LogView;
+use crate::log::segment::batch_reader::BatchReader;
 use crate::log::segment::{FileKind, Segment};
-use crate::log::view::LogView;
+use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
 /// Where producers wait for syncs, no more is asked of the disk at a time, and nothing while the cleaner looks at it.

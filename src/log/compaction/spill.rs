@@ -16,7 +16,7 @@ use super::key_map::{Full, KEYS_AT_A_TIME, KeyHash, KeyMap, KeyMapLimits};
 use super::source::CleaningSource;
 use super::{CleanError, Pace};
 use crate::env::{ByteBudget, BytePermit, File, OpenMode};
-use crate::log::batch::crc32c;
+use crate::log::codec::batch::crc32c;
 use crate::types::Offset;
 
 /// With less memory for the map than this, the buckets' buffers would be too small to be of use.

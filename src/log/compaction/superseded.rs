@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use crate::env::{ByteBudget, BytePermit};
-use crate::log::batch::BatchHeader;
+use crate::log::codec::batch::BatchHeader;
 use crate::types::Offset;
 
 /// Bits of a word.
@@ -99,7 +99,7 @@ impl Superseded {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::test_bytes::{COMMIT_MARKER, from_hex};
+    use crate::log::codec::test_bytes::{COMMIT_MARKER, from_hex};
 
     const FROM: i64 = 1_000;
 

@@ -9,8 +9,8 @@ use std::io;
 use std::sync::Arc;
 
 use super::output::remove_all;
-use crate::log::log::Log;
 use crate::log::segment::{FileKind, Segment, SegmentList, Suffix};
+use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
 /// Finished segments, and those whose place they take.

@@ -6,9 +6,9 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
 
-use crate::log::batch::BatchHeader;
+use crate::log::codec::batch::BatchHeader;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::producers::EndMarker;
+use crate::log::producer_state::EndMarker;
 use crate::types::{Offset, Outcome, ProducerId};
 
 /// The state at one place of the log.
@@ -121,7 +121,7 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::test_bytes::{COMMIT_MARKER, from_hex};
+    use crate::log::codec::test_bytes::{COMMIT_MARKER, from_hex};
 
     fn header(producer: i64, offset: i64, transactional: bool) -> BatchHeader {
         let marker = BatchHeader::parse(&from_hex(COMMIT_MARKER)).expect("a header");

@@ -121,7 +121,7 @@ pub fn decode(bytes: &[u8], base: Offset) -> Result<Vec<AbortedEntry>, AbortedIn
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::test_bytes::from_hex;
+    use crate::log::codec::test_bytes::from_hex;
 
     /// Producer 4000, offsets 10 to 20, last stable offset 21.
     const ENTRY: &str = "00000000000000000fa0000000000000000a00000000000000140000000000000015";

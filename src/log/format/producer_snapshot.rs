@@ -6,7 +6,7 @@
 //! transaction i64.
 
 use super::field;
-use crate::log::batch::crc32c;
+use crate::log::codec::batch::crc32c;
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const VERSION: i16 = 1;
@@ -179,7 +179,7 @@ fn read(entry: &[u8; ENTRY_LEN]) -> ProducerEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::test_bytes::from_hex;
+    use crate::log::codec::test_bytes::from_hex;
 
     /// Producer 4000, epoch 5, last sequence 9, last offset 42, delta 9, no transaction.
     const SNAPSHOT: &str = "000109c6fcec000000010000000000000fa0000500000009000000000000002a000000090000018bcfe56800ffffffffffffffffffffffff";

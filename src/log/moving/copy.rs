@@ -8,12 +8,12 @@ use std::sync::Arc;
 use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_of};
 use super::{CopyError, CopySource};
 use crate::env::{File, FileSystem, write_atomically};
-use crate::log::append::{LEADER_EPOCHS, PARTITION_METADATA};
 use crate::log::compaction::Pace;
 use crate::log::format::partition_metadata;
+use crate::log::read::view::LogView;
+use crate::log::recovery::complete_swaps::base_of;
 use crate::log::segment::{FileKind, Segment, SegmentFilesRef, file_name};
-use crate::log::sweep::base_of;
-use crate::log::view::LogView;
+use crate::log::write::append::{LEADER_EPOCHS, PARTITION_METADATA};
 use crate::types::{Offset, TopicId};
 
 /// A log's copy in another directory. Belongs to one thread.

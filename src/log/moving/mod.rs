@@ -33,9 +33,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use self::copy::LogCopy;
-pub use super::append::PARTITION_METADATA;
-use super::log::Log;
-use super::view::LogView;
+use super::read::view::LogView;
+pub use super::write::append::PARTITION_METADATA;
+use super::write::log::Log;
 use crate::env::is_no_room;
 
 /// What a pass copies.

@@ -8,8 +8,8 @@ use super::segment_copy::IndexTail;
 use super::{CopyError, LogCopy};
 use crate::log::compaction::{Pace, Stop};
 use crate::log::format::{leader_epochs, offset_index, time_index};
-use crate::log::log::{Log, Unsynced};
 use crate::log::segment::FileKind;
+use crate::log::write::log::{Log, Unsynced};
 
 /// Little is left, and nobody may append meanwhile.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use super::batch::BatchHeader;
+use super::codec::batch::BatchHeader;
 use super::segment::{FileKind, file_name};
 use crate::types::{LeaderEpoch, Marker, Offset, ProducerId};
 

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use super::{Finding, Kind, Survey};
 use crate::env::{File, FileSystem, OpenMode};
-use crate::log::batch::{
+use crate::log::codec::batch::{
     BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc, set_offset_and_epoch,
 };
-use crate::log::marker::build_marker;
+use crate::log::codec::marker::build_marker;
 use crate::log::segment::{FileKind, Suffix, file_name};
 use crate::storage::quarantine;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};

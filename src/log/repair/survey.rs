@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use super::{Finding, Kind, Survey};
 use crate::env::{File, FileSystem, OpenMode};
-use crate::log::batch::BatchHeader;
-use crate::log::batch_reader::BatchReader;
-use crate::log::damage::{DamageRules, bases_of};
+use crate::log::codec::batch::BatchHeader;
+use crate::log::codec::marker::read_marker;
+use crate::log::codec::scan::StoredBatch;
+use crate::log::codec::scan::resync::{BadRange, examine};
 use crate::log::format::aborted_index;
-use crate::log::marker::read_marker;
-use crate::log::scan::StoredBatch;
-use crate::log::scan::resync::{BadRange, examine};
+use crate::log::recovery::complete_swaps::finish_replacements;
+use crate::log::recovery::damage::{DamageRules, bases_of};
+use crate::log::segment::batch_reader::BatchReader;
 use crate::log::segment::{FileKind, file_name};
-use crate::log::sweep::finish_replacements;
 use crate::types::{
     LeaderEpoch, Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
     TransactionVersion,

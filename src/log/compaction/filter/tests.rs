@@ -1,14 +1,14 @@
 use super::*;
 use crate::config::{Codec, TimestampType};
 use crate::env::ByteBudget;
-use crate::log::batch::{compute_crc, set_crc};
-use crate::log::builder::{BatchBuilder, BatchTemplate};
+use crate::log::codec::batch::{compute_crc, set_crc};
+use crate::log::codec::builder::{BatchBuilder, BatchTemplate};
+use crate::log::codec::compress::Compression;
+use crate::log::codec::reader::RecordReader;
+use crate::log::codec::scan::scan;
+use crate::log::codec::test_bytes::{COMMIT_MARKER, from_hex};
 use crate::log::compaction::key_map::KeyMapLimits;
 use crate::log::compaction::last_records::LastRecord;
-use crate::log::compress::Compression;
-use crate::log::reader::RecordReader;
-use crate::log::scan::scan;
-use crate::log::test_bytes::{COMMIT_MARKER, from_hex};
 use crate::types::{LeaderEpoch, ProducerEpoch, ProducerId};
 
 const NOW: Timestamp = Timestamp::new(2_000);
@@ -341,8 +341,8 @@ fn abort(base: i64) -> Vec<u8> {
     let mut marker = commit(base);
     // The type in the key of the control record.
     marker[HEADER_LEN + 8] = 0;
-    let crc = crate::log::batch::compute_crc(&marker);
-    crate::log::batch::set_crc(&mut marker, crc);
+    let crc = crate::log::codec::batch::compute_crc(&marker);
+    crate::log::codec::batch::set_crc(&mut marker, crc);
     marker
 }
 

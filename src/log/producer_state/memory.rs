@@ -1,0 +1,321 @@
+//! The memory of producer state, shared by all logs of a broker: `Pool::ProducerState`.
+//!
+//! | pool in use | what happens |
+//! |---|---|
+//! | above 3/4 | the longest-idle producers of all partitions are forgotten, down to 5/8 |
+//! | above 7/8 | a producer that is new to a partition is refused with a retriable error |
+//! | full | so is one whose entry would grow |
+//!
+//! A producer with an open transaction, or one that wrote within [`PROTECTED_SECONDS`], is never
+//! forgotten for another: a resent batch of it would be appended twice. A forgotten producer is
+//! treated as after `producer.id.expiration.ms`. Logs change the counters under their own locks;
+//! the broker runs the eviction, since only it can reach all logs.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::{fmt, io};
+
+use super::table::{Entry, Seconds};
+use super::{Activity, Producers};
+use crate::env::{ByteBudget, Pool};
+use crate::log::codec::batch::BatchHeader;
+use crate::log::validation::{CheckedBatch, Origin};
+use crate::log::write::append::AppendError;
+use crate::log::write::log::Log;
+use crate::observe::{Counter, LogInterval};
+use crate::types::Timestamp;
+
+/// Twice the default `request.timeout.ms`, so that a retry finds its producer; half the default
+/// `delivery.timeout.ms`, so that a refused producer gets in before it gives up.
+const PROTECTED_SECONDS: Seconds = 60;
+/// After a refusal, batches that were in flight behind the refused one arrive within this time.
+const IN_FLIGHT_SECONDS: Seconds = 5;
+/// While a log is opened, its table is trimmed after it has grown by a quarter and by this much.
+const TRIM_STEP_BYTES: usize = 16 << 10;
+
+/// See the module.
+pub(crate) struct ProducerMemory {
+    pool: Arc<ByteBudget>,
+    schedule_eviction: OnceLock<AssertUnwindSafe<Box<dyn Fn() + Send + Sync>>>,
+    is_eviction_scheduled: AtomicBool,
+    /// Producers forgotten before their expiry, once for each partition.
+    pub(crate) evicted: Counter,
+    /// Batches refused because the pool was full.
+    pub(crate) refused: Counter,
+    eviction_warning: LogInterval<60>,
+    refusal_warning: LogInterval<60>,
+}
+
+impl fmt::Debug for ProducerMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ProducerMemory({} of {} bytes)", self.pool.used_bytes(), self.pool.limit_bytes())
+    }
+}
+
+impl ProducerMemory {
+    /// Counts against the producer state pool of `budget`.
+    pub(in crate::log) fn new(budget: &ByteBudget) -> Arc<Self> {
+        Arc::new(Self {
+            pool: budget.pool(Pool::ProducerState),
+            schedule_eviction: OnceLock::new(),
+            is_eviction_scheduled: AtomicBool::new(false),
+            evicted: Counter::default(),
+            refused: Counter::default(),
+            eviction_warning: LogInterval::new(),
+            refusal_warning: LogInterval::new(),
+        })
+    }
+
+    /// `schedule` is called, under a log's lock, when an eviction becomes due; not again before
+    /// [`ProducerMemory::finish_eviction`] has returned false.
+    pub(crate) fn on_pressure(&self, schedule: impl Fn() + Send + Sync + 'static) {
+        self.schedule_eviction.get_or_init(|| AssertUnwindSafe(Box::new(schedule)));
+    }
+
+    /// A census for an eviction that brings the pool down to five eighths.
+    pub(crate) fn begin_eviction(&self, now: Timestamp) -> IdleCensus {
+        let wanted_bytes = match self.is_above_eighths(6) {
+            true => self.pool.used_bytes().saturating_sub(self.pool.limit_bytes() / 8 * 5),
+            false => 0,
+        };
+        IdleCensus::new(seconds(now), PROTECTED_SECONDS, wanted_bytes)
+    }
+
+    /// True if the pool is still too full, and the caller is to evict again later.
+    pub(crate) fn finish_eviction(&self, eviction: &Eviction) -> bool {
+        self.count_evicted(eviction);
+        self.is_eviction_scheduled.store(false, Ordering::SeqCst);
+        self.is_above_eighths(6) && !self.is_eviction_scheduled.swap(true, Ordering::SeqCst)
+    }
+
+    fn count_evicted(&self, eviction: &Eviction) {
+        self.evicted.add(eviction.evicted);
+        if eviction.evicted > 0 && self.eviction_warning.is_due(eviction.now.into()) {
+            tracing::warn!(
+                producers = eviction.evicted,
+                idle_seconds_min = eviction.idle_class_min,
+                limit_bytes = self.pool.limit_bytes(),
+                "producer state is near its memory limit: forgetting idle producers before producer.id.expiration.ms; \
+                 reuse producers or raise highwater.memory.bytes"
+            );
+        }
+    }
+
+    fn refuse(&self, now: Seconds) -> io::Error {
+        self.refused.increment();
+        if self.refusal_warning.is_due(now.into()) {
+            tracing::warn!(
+                limit_bytes = self.pool.limit_bytes(),
+                "producer state is at its memory limit: refusing new producers with a retriable error until others \
+                 have been idle for a minute; reuse producers or raise highwater.memory.bytes"
+            );
+        }
+        io::Error::new(io::ErrorKind::OutOfMemory, "producer state is at its memory limit")
+    }
+
+    fn is_above_eighths(&self, eighths: usize) -> bool {
+        self.pool.used_bytes() > self.pool.limit_bytes() / 8 * eighths
+    }
+
+    fn check_pressure(&self) {
+        if self.is_above_eighths(6)
+            && let Some(schedule) = self.schedule_eviction.get()
+            && !self.is_eviction_scheduled.swap(true, Ordering::SeqCst)
+        {
+            (schedule.0)();
+        }
+    }
+}
+
+pub(super) fn seconds(time: Timestamp) -> Seconds {
+    Seconds::try_from(time.get().max(0) / 1000).unwrap_or(Seconds::MAX)
+}
+
+/// How much memory the producers hold that may be forgotten, by how long they have been idle.
+#[derive(Debug)]
+pub(crate) struct IdleCensus {
+    eviction: Eviction,
+    wanted_bytes: usize,
+    bytes_by_idle_class: BTreeMap<Seconds, usize>,
+}
+
+/// Which producers are forgotten.
+#[derive(Debug)]
+pub(crate) struct Eviction {
+    now: Seconds,
+    protected_seconds: Seconds,
+    /// All of a higher class go, and of this one `class_bytes_left`.
+    idle_class_min: Seconds,
+    class_bytes_left: usize,
+    evicted: u64,
+}
+
+impl IdleCensus {
+    fn new(now: Seconds, protected_seconds: Seconds, wanted_bytes: usize) -> Self {
+        let (idle_class_min, class_bytes_left) = (Seconds::MAX, 0);
+        let eviction =
+            Eviction { now, protected_seconds, idle_class_min, class_bytes_left, evicted: 0 };
+        Self { eviction, wanted_bytes, bytes_by_idle_class: BTreeMap::new() }
+    }
+
+    fn count(&mut self, producers: &Producers) {
+        for entry in producers.table.iter() {
+            if let Some(class) = self.eviction.idle_class(entry) {
+                *self.bytes_by_idle_class.entry(class).or_default() += entry.bytes();
+            }
+        }
+    }
+
+    /// The longest-idle producers that together free what is wanted, or all that may go.
+    pub(crate) fn choose(self) -> Eviction {
+        let Self { mut eviction, mut wanted_bytes, bytes_by_idle_class } = self;
+        for (class, bytes) in bytes_by_idle_class.into_iter().rev() {
+            if wanted_bytes > 0 {
+                (eviction.idle_class_min, eviction.class_bytes_left) = (class, wanted_bytes);
+                wanted_bytes = wanted_bytes.saturating_sub(bytes);
+            }
+        }
+        eviction
+    }
+}
+
+impl Eviction {
+    /// Its idle time rounded down to eight significant bits; `None` if it must stay. A time in the
+    /// future counts as idle time, or a wrong clock would make producers immortal.
+    fn idle_class(&self, entry: &Entry) -> Option<Seconds> {
+        let idle = self.now.abs_diff(entry.active_at);
+        let dropped_bits = (Seconds::BITS - idle.leading_zeros()).saturating_sub(8);
+        // Markers cannot be refused, so what they alone leave behind is not protected.
+        let is_protected = idle < self.protected_seconds && !entry.has_no_batch();
+        let may_go = !is_protected && !entry.has_open_transaction();
+        may_go.then_some(idle >> dropped_bits << dropped_bits)
+    }
+
+    fn takes(&mut self, entry: &Entry) -> bool {
+        let goes = match self.idle_class(entry) {
+            Some(class) if class == self.idle_class_min && self.class_bytes_left > 0 => {
+                self.class_bytes_left = self.class_bytes_left.saturating_sub(entry.bytes());
+                true
+            }
+            class => class > Some(self.idle_class_min),
+        };
+        self.evicted += u64::from(goes);
+        goes
+    }
+}
+
+impl Log {
+    /// Refuses a client's batch if there is no memory for its producer. Markers and the batches of
+    /// coordinators are never refused.
+    pub(in crate::log) fn admit_producer(
+        &mut self,
+        batch: &CheckedBatch<'_>,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        if !batch.header.has_producer_id() {
+            return Ok(());
+        }
+        self.producers.activity = Activity::Appended { now: seconds(now) };
+        match batch.origin {
+            Origin::Client(_) => {
+                self.producers.admit(&batch.header, now).map_err(AppendError::NoRoom)
+            }
+            Origin::Coordinator | Origin::Marker(_) => Ok(()),
+        }
+    }
+
+    /// Adds this log's producers to a census. Costs a step for each of them.
+    pub(crate) fn count_idle_producers(&self, census: &mut IdleCensus) {
+        census.count(&self.producers);
+    }
+
+    /// Forgets those of its producers that `eviction` has chosen.
+    pub(crate) fn evict_producers(&mut self, eviction: &mut Eviction) {
+        if eviction.idle_class_min < Seconds::MAX {
+            self.producers.evict(eviction);
+        }
+    }
+}
+
+impl Producers {
+    /// Empty, for a log that is being opened at `now`.
+    pub(in crate::log) fn loading(memory: &Arc<ProducerMemory>, now: Timestamp) -> Self {
+        Self {
+            memory: Some((Arc::clone(memory), memory.pool.empty_permit())),
+            activity: Activity::Replayed { opened_at: seconds(now), trimmed_bytes: 0 },
+            ..Self::default()
+        }
+    }
+
+    /// Is there memory for what a client's batch adds? An error is of kind `OutOfMemory`.
+    fn admit(&mut self, header: &BatchHeader, now: Timestamp) -> io::Result<()> {
+        let Some((memory, _)) = &self.memory else { return Ok(()) };
+        if self.refused_at.is_none() && !memory.is_above_eighths(7) {
+            return Ok(());
+        }
+        let now = seconds(now);
+        self.refused_at.take_if(|at| at.abs_diff(now) > IN_FLIGHT_SECONDS);
+        match self.table.get(header.producer_id) {
+            Some(known) if known.is_full_size() || !memory.is_above_eighths(8) => return Ok(()),
+            Some(_) => {}
+            None if memory.is_above_eighths(7) => self.refused_at = Some(now),
+            // An unknown producer may begin with any sequence, so this batch could overtake a
+            // refused one, whose retry would then be out of order for good.
+            None if self.refused_at.is_some() && header.base_sequence != 0 => {}
+            None => return Ok(()),
+        }
+        memory.check_pressure();
+        Err(memory.refuse(now))
+    }
+
+    /// Brings the pool up to date with the table.
+    pub(super) fn account(&mut self) {
+        let bytes = self.table.bytes();
+        let Some((memory, permit)) = &mut self.memory else { return };
+        if permit.bytes() == bytes {
+            return;
+        }
+        permit.resize(bytes);
+        memory.check_pressure();
+        if let Activity::Replayed { opened_at, trimmed_bytes } = self.activity
+            && bytes > trimmed_bytes + (trimmed_bytes / 4).max(TRIM_STEP_BYTES)
+            && memory.is_above_eighths(8)
+        {
+            let memory = Arc::clone(memory);
+            self.trim_while_loading(&memory, opened_at);
+        }
+    }
+
+    /// A snapshot or the log may name more producers than fit: those forgotten before a crash, or
+    /// all that a larger budget allowed. Nobody can be refused then, so the oldest of this log go;
+    /// at one and a half times the limit also those that are not idle.
+    fn trim_while_loading(&mut self, memory: &ProducerMemory, opened_at: Seconds) {
+        let protected_seconds = if memory.is_above_eighths(12) { 0 } else { PROTECTED_SECONDS };
+        let excess = memory.pool.used_bytes().saturating_sub(memory.pool.limit_bytes() / 4 * 3);
+        let mut census = IdleCensus::new(opened_at, protected_seconds, excess);
+        census.count(self);
+        let mut eviction = census.choose();
+        self.evict(&mut eviction);
+        memory.count_evicted(&eviction);
+        self.activity = Activity::Replayed { opened_at, trimmed_bytes: self.table.bytes() };
+    }
+
+    fn evict(&mut self, eviction: &mut Eviction) {
+        self.table.retain(|entry| !eviction.takes(entry));
+        if let Some((_, permit)) = &mut self.memory {
+            permit.resize(self.table.bytes());
+        }
+    }
+}
+
+#[test]
+fn a_recent_producer_of_which_no_batch_is_known_may_be_forgotten() {
+    let (mut producers, now) = (Producers::default(), 1_000);
+    producers.table.update(crate::types::ProducerId::new(1), now, |_| ());
+    let mut census = IdleCensus::new(now, PROTECTED_SECONDS, 1);
+    census.count(&producers);
+    producers.evict(&mut census.choose());
+    assert_eq!(producers.table.len(), 0);
+}

@@ -1,0 +1,273 @@
+//! Producer state beside the segments: `.snapshot` files (the byte format is in `format::producer_snapshot`).
+//!
+//! They are written and read in pieces, so that a million producers need no second copy in memory.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{Producer, ProducerMemory, Producers, RECENT_BATCHES_MAX, RecentBatch};
+use crate::env::{File, FileSystem, OpenMode};
+use crate::log::format::producer_snapshot;
+use crate::log::format::producer_snapshot::{
+    ENTRY_LEN, HEADER_LEN, Header, ProducerEntry, SnapshotDamage,
+};
+use crate::log::read::txn_index_rebuild::OpenTransactions;
+use crate::log::recovery::complete_swaps::base_of;
+use crate::log::recovery::open::OpenLog;
+use crate::log::segment::{FileKind, file_name};
+use crate::log::write::log::Unsynced;
+use crate::types::{Offset, ProducerId, Timestamp};
+
+/// Bytes of entries that are read or written at a time.
+const PIECE_BYTES: usize = 1024 * ENTRY_LEN;
+
+/// Which batches of each producer a snapshot holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) enum Batches {
+    /// As in Kafka's snapshots.
+    Newest,
+    /// As in interim snapshots: in front of a producer's entry, one for each of its older batches.
+    AllRecent,
+}
+
+impl Batches {
+    fn older(self, producer: &Producer) -> &[RecentBatch] {
+        match self {
+            Self::Newest => &[],
+            Self::AllRecent => &producer.recent[..producer.recent.len().saturating_sub(1)],
+        }
+    }
+}
+
+/// Writes a snapshot into an empty file. The header goes last, with the first piece.
+pub(in crate::log) fn write(
+    file: &dyn File,
+    producers: &Producers,
+    batches: Batches,
+) -> io::Result<()> {
+    let older: usize = producers.sorted().map(|(_, producer)| batches.older(&producer).len()).sum();
+    let mut header = Header::new(producers.len() + older);
+    let (mut first_piece, mut piece) = (vec![0; HEADER_LEN], Vec::new());
+    let mut rest = producers.sorted();
+    let mut fill = |piece: &mut Vec<u8>| {
+        while piece.len() < PIECE_BYTES
+            && let Some((id, producer)) = rest.next()
+        {
+            push_entries(piece, id, &producer, batches);
+        }
+    };
+    fill(&mut first_piece);
+    header.cover(&first_piece[HEADER_LEN..]);
+    let mut position = first_piece.len() as u64;
+    fill(&mut piece);
+    while !piece.is_empty() {
+        header.cover(&piece);
+        file.write_all_at(&piece, position)?;
+        position += piece.len() as u64;
+        piece.clear();
+        fill(&mut piece);
+    }
+    first_piece[..HEADER_LEN].copy_from_slice(&header.encode());
+    file.write_all_at(&first_piece, 0)
+}
+
+fn push_entries(bytes: &mut Vec<u8>, id: ProducerId, producer: &Producer, batches: Batches) {
+    for batch in batches.older(producer) {
+        let entry = to_entry(id, producer, Some(batch));
+        producer_snapshot::push(bytes, &ProducerEntry { timestamp: batch.timestamp, ..entry });
+    }
+    producer_snapshot::push(bytes, &to_entry(id, producer, producer.recent.last()));
+}
+
+fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) -> ProducerEntry {
+    ProducerEntry {
+        producer_id: id,
+        producer_epoch: producer.epoch,
+        last_sequence: batch.map_or(-1, |batch| batch.last_sequence),
+        last_offset: batch.map_or(Offset::NONE, |batch| batch.last_offset),
+        offset_delta: batch.map_or(0, |batch| batch.offset_delta),
+        timestamp: producer.last_timestamp,
+        coordinator_epoch: producer.coordinator_epoch,
+        transaction_first_offset: producer.transaction_start,
+    }
+}
+
+/// Hands each entry of a snapshot to `each`. Whether they are right shows only at the end.
+fn read_entries(
+    file: &dyn File,
+    mut each: impl FnMut(ProducerEntry),
+) -> io::Result<Result<(), SnapshotDamage>> {
+    let len = file.len()?;
+    let mut piece = vec![0; len.min((HEADER_LEN + PIECE_BYTES) as u64) as usize];
+    let mut read = file.read_at(&mut piece, 0)?;
+    let mut header = match Header::decode(&piece[..read]) {
+        Ok(header) => header,
+        Err(damage) => return Ok(Err(damage)),
+    };
+    let (mut position, mut start) = (0, HEADER_LEN);
+    loop {
+        header.cover(&piece[start..read]);
+        producer_snapshot::decode_entries(&piece[start..read]).for_each(&mut each);
+        position += read as u64;
+        if position >= len || read == 0 {
+            return Ok(header.verify());
+        }
+        piece.resize(PIECE_BYTES, 0);
+        (start, read) = (0, file.read_at(&mut piece, position)?);
+    }
+}
+
+/// Adds the producers of a snapshot that have not expired.
+fn read_producers(
+    file: &dyn File,
+    producers: &mut Producers,
+    (now, expiration_ms): (Timestamp, i64),
+) -> io::Result<Result<(), SnapshotDamage>> {
+    let mut restore = |(id, producer): (ProducerId, Producer)| {
+        if !producer.is_expired(now, expiration_ms) {
+            producers.restore(id, producer);
+        }
+    };
+    let mut current: Option<(ProducerId, Producer)> = None;
+    let verdict = read_entries(file, |entry| {
+        if let Some(complete) = current.take_if(|(id, _)| *id != entry.producer_id) {
+            restore(complete);
+        }
+        let mut recent = current.take().map(|(_, older)| older.recent).unwrap_or_default();
+        if recent.len() == RECENT_BATCHES_MAX {
+            recent.remove(0);
+        }
+        recent.extend(to_batch(&entry));
+        let producer = Producer {
+            epoch: entry.producer_epoch,
+            coordinator_epoch: entry.coordinator_epoch,
+            last_timestamp: entry.timestamp,
+            transaction_start: entry.transaction_first_offset,
+            recent,
+        };
+        current = Some((entry.producer_id, producer));
+    })?;
+    current.into_iter().for_each(restore);
+    Ok(verdict)
+}
+
+/// The transactions that are open in a snapshot; `None` if it is damaged.
+pub(in crate::log) fn open_transactions(file: &dyn File) -> io::Result<Option<OpenTransactions>> {
+    let mut open = OpenTransactions::default();
+    let verdict = read_entries(file, |entry| {
+        if let Some(first_offset) = entry.transaction_first_offset {
+            open.add(entry.producer_id, first_offset);
+        }
+    })?;
+    Ok(verdict.ok().map(|()| open))
+}
+
+/// Only a marker was seen of a producer without an offset.
+fn to_batch(entry: &ProducerEntry) -> Option<RecentBatch> {
+    (entry.last_offset >= Offset::ZERO).then_some(RecentBatch {
+        last_sequence: entry.last_sequence,
+        last_offset: entry.last_offset,
+        offset_delta: entry.offset_delta,
+        timestamp: entry.timestamp,
+    })
+}
+
+/// The snapshot files of one partition while it is opened.
+#[derive(Debug)]
+pub(in crate::log) struct SnapshotFiles {
+    files: Arc<dyn FileSystem>,
+    directory: PathBuf,
+    offsets: BTreeSet<Offset>,
+    memory: Arc<ProducerMemory>,
+}
+
+impl SnapshotFiles {
+    /// Those among the names in the directory of the log that `args` opens.
+    pub(in crate::log) fn among(names: &BTreeSet<String>, args: &OpenLog) -> Self {
+        let is_snapshot =
+            |(name, base): &(&String, Offset)| **name == file_name(*base, FileKind::Snapshot);
+        let named = names.iter().filter_map(|name| Some((name, base_of(name)?)));
+        let offsets = named.filter(is_snapshot).map(|(_, base)| base).collect();
+        Self {
+            files: Arc::clone(&args.env.files),
+            directory: args.directory.clone(),
+            offsets,
+            memory: Arc::clone(args.tail_pool.producer_memory()),
+        }
+    }
+
+    /// Where the newest one is.
+    pub(in crate::log) fn newest(&self) -> Option<Offset> {
+        self.offsets.last().copied()
+    }
+
+    /// The state of the newest good snapshot at or below `at`, and its offset; nothing from offset 0 on if there is none.
+    /// Damaged ones are removed.
+    pub(in crate::log) fn load(
+        &mut self,
+        at: Offset,
+        now: Timestamp,
+        expiration_ms: i64,
+    ) -> io::Result<(Offset, Producers)> {
+        while let Some(&offset) = self.offsets.range(..=at).next_back() {
+            let path = self.path(offset);
+            let file = self.files.open(&path, OpenMode::ReadOnly)?;
+            let mut producers = Producers::loading(&self.memory, now);
+            match read_producers(file.as_ref(), &mut producers, (now, expiration_ms))? {
+                Ok(()) => return Ok((offset, producers)),
+                Err(damage) => {
+                    tracing::warn!(file = %path.display(), %damage, "a producer snapshot is removed");
+                    self.remove(offset)?;
+                }
+            }
+        }
+        Ok((Offset::ZERO, Producers::loading(&self.memory, now)))
+    }
+
+    /// Writes a snapshot at `at`, unless the log is empty.
+    pub(in crate::log) fn write(
+        &mut self,
+        at: Offset,
+        producers: &Producers,
+        unsynced: &mut Unsynced,
+    ) -> io::Result<()> {
+        if at == Offset::ZERO {
+            return Ok(());
+        }
+        let file = self.files.open(&self.path(at), OpenMode::CreateOrTruncate)?;
+        write(file.as_ref(), producers, Batches::Newest)?;
+        unsynced.files.push(file);
+        self.offsets.insert(at);
+        Ok(())
+    }
+
+    /// Removes those behind the end of the log, and those that belong to no segment, but for the newest one.
+    pub(in crate::log) fn remove_stray(
+        &mut self,
+        bases: &BTreeSet<Offset>,
+        log_end: Offset,
+    ) -> io::Result<()> {
+        let newest = self.offsets.range(..=log_end).next_back().copied();
+        let is_stray = |offset: &&Offset| {
+            **offset > log_end || (!bases.contains(offset) && Some(**offset) != newest)
+        };
+        let stray: Vec<Offset> = self.offsets.iter().filter(is_stray).copied().collect();
+        stray.into_iter().try_for_each(|offset| self.remove(offset))
+    }
+
+    /// Removes every snapshot.
+    pub(in crate::log) fn remove_all(&mut self) -> io::Result<()> {
+        std::mem::take(&mut self.offsets).into_iter().try_for_each(|offset| self.remove(offset))
+    }
+
+    fn remove(&mut self, offset: Offset) -> io::Result<()> {
+        self.offsets.remove(&offset);
+        self.files.remove_file(&self.path(offset))
+    }
+
+    fn path(&self, offset: Offset) -> PathBuf {
+        self.directory.join(file_name(offset, FileKind::Snapshot))
+    }
+}

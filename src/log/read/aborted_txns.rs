@@ -1,0 +1,204 @@
+//! Aborted transactions of a log, from the `.txnindex` files of its segments, or from what stands in for them (`unindexed`).
+//!
+//! A log may have very many, so a query reads only the blocks that can concern its range
+//! (`aborted_blocks`), and stops at the segment where nothing that matters was still open.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::view::{AbortedTransaction, LogView};
+use crate::env::File;
+use crate::log::codec::batch::crc32c;
+use crate::log::format::aborted_index;
+use crate::log::format::aborted_index::{AbortedEntry, ENTRY_LEN};
+use crate::log::segment::access::Access;
+use crate::log::segment::findings::is_damage;
+use crate::log::segment::txn_index::blocks::Block;
+use crate::log::segment::txn_index::state::Trust;
+use crate::log::segment::{FileKind, Segment};
+use crate::types::Offset;
+
+impl LogView {
+    /// Aborted transactions that overlap `from..to`, in the order of their markers. Blocks on the
+    /// disk only where a segment that matters may have any. For a range without a transactional
+    /// batch no index is verified, and nothing is listed of one that was lost.
+    pub fn aborted_between(&self, from: Offset, to: Offset) -> io::Result<Vec<AbortedTransaction>> {
+        let query = Query { range: from..to, has_transactional: None, found: Vec::new() };
+        let found = self.run(query)?.into_iter().map(|entry| AbortedTransaction {
+            producer_id: entry.producer_id,
+            first_offset: entry.first_offset,
+        });
+        Ok(found.collect())
+    }
+
+    /// Those that overlap what a read from `from` on has returned, which was `len` bytes and nothing at or above `end`. It may
+    /// list a few more: how far the bytes reach is looked up in the index (Kafka's `LocalLog.addAbortedTransactions`). Blocks.
+    pub fn aborted_in(
+        &self,
+        from: Offset,
+        len: usize,
+        end: Offset,
+    ) -> io::Result<Vec<AbortedTransaction>> {
+        self.aborted_between(from, self.reach(from, len)?.min(end))
+    }
+
+    /// False if no transaction was aborted from `from` on, so that [`LogView::aborted_between`] finds nothing and does not block.
+    pub fn may_have_aborted(&self, from: Offset) -> bool {
+        self.with_aborted(from).next().is_some()
+    }
+
+    /// The entries of all that overlap `from..to`, for one who has met a transactional batch there. Blocks.
+    pub(in crate::log) fn aborted_entries(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> io::Result<Vec<AbortedEntry>> {
+        self.run(Query { range: from..to, has_transactional: Some(true), found: Vec::new() })
+    }
+
+    fn with_aborted(&self, from: Offset) -> impl Iterator<Item = (usize, &Segment)> {
+        self.segments.holding(from).filter(move |(_, segment)| segment.may_have_aborted(from))
+    }
+
+    /// In the order of their markers (Kafka's `TransactionIndex.collectAbortedTxns`).
+    fn run(&self, mut query: Query) -> io::Result<Vec<AbortedEntry>> {
+        for (number, _) in self.with_aborted(query.range.start) {
+            if self.collect(number, &mut query)? >= Some(query.range.end) {
+                break;
+            }
+        }
+        Ok(query.found)
+    }
+
+    /// Adds the entries of segment `number`. Returns an offset below which no transaction of the
+    /// range ends in a later segment, if one is known.
+    fn collect(&self, number: usize, query: &mut Query) -> io::Result<Option<Offset>> {
+        let segment = &self.segments[number];
+        if segment.unverified_for(query.range.start).is_some() && query.is_worth_a_scan(self)? {
+            self.verify_aborted(number, query.range.start)?;
+        }
+        let found_before = query.found.len();
+        match query.collect_from_file(segment) {
+            Ok(Some(stable_to)) => return Ok(Some(stable_to)),
+            Ok(None) => {}
+            Err(error) if is_damage(&error) => {
+                // Fails if the whole segment is gone, in which case the index is not to blame.
+                segment.files.open_once(FileKind::Log)?;
+                segment.distrust_transaction_index("the index has changed while the log was open");
+                query.found.truncate(found_before);
+            }
+            Err(error) => return Err(error),
+        }
+        if !query.is_worth_a_scan(self)? {
+            return Ok(None);
+        }
+        let Some(searched) = self.searched(number)? else { return Ok(None) };
+        query.found.extend(searched.overlapping(&query.range)?);
+        Ok(Some(searched.stable_to))
+    }
+
+    /// An offset above all in the `len` bytes from the batch of `from` on.
+    fn reach(&self, from: Offset, len: usize) -> io::Result<Offset> {
+        for (number, segment) in self.segments.holding(from) {
+            // Compaction may have left nothing at or above `from` in a segment.
+            if let Some(first) = self.locate(number, from, Access::Blocking)?.transpose()? {
+                let above =
+                    segment.offset_above(first.position + len as u64, self.len_of(number))?;
+                return Ok(above.unwrap_or(self.end_of(number)));
+            }
+        }
+        Ok(self.log_end)
+    }
+}
+
+/// Collects the entries that overlap a range.
+struct Query {
+    range: Range<Offset>,
+    has_transactional: Option<bool>,
+    found: Vec<AbortedEntry>,
+}
+
+impl Query {
+    /// Segments are scanned only for a range that holds a transactional batch.
+    fn is_worth_a_scan(&mut self, view: &LogView) -> io::Result<bool> {
+        if self.has_transactional.is_none() {
+            self.has_transactional =
+                Some(view.has_transactional(self.range.start, self.range.end)?);
+        }
+        Ok(self.has_transactional == Some(true))
+    }
+
+    /// As [`LogView::collect`]; `None` if the segment has no usable file.
+    fn collect_from_file(&mut self, segment: &Segment) -> io::Result<Option<Offset>> {
+        let state = segment.aborts.state();
+        let stable_to = match state.trust {
+            Trust::Preexisting(verified) if self.range.start < verified.end => verified.stable_to,
+            Trust::Written | Trust::Preexisting(_) => {
+                state.blocks.last_stable_offset().unwrap_or(Offset::NONE)
+            }
+            Trust::Unusable { .. } => return Ok(None),
+        };
+        drop(state);
+        let mut entries = FileEntries::overlapping(segment, self.range.clone());
+        while let Some(entry) = entries.next()? {
+            self.found.push(entry);
+        }
+        Ok(Some(stable_to))
+    }
+}
+
+/// True if the transaction has a batch or its marker in `range`, or begins before and ends after it.
+pub(in crate::log) fn overlaps(entry: &AbortedEntry, range: &Range<Offset>) -> bool {
+    entry.last_offset >= range.start && entry.first_offset < range.end
+}
+
+/// All entries of a segment's transaction index, which must be there. Blocks.
+pub(in crate::log) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
+    let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
+    aborted_index::decode(&bytes, segment.base).map_err(invalid)
+}
+
+/// Reads the entries of a segment's file that overlap a range, a block at a time.
+pub(in crate::log) struct FileEntries<'a> {
+    segment: &'a Segment,
+    range: Range<Offset>,
+    file: Option<Arc<dyn File>>,
+    blocks: std::vec::IntoIter<Block>,
+    entries: std::vec::IntoIter<AbortedEntry>,
+}
+
+impl<'a> FileEntries<'a> {
+    pub(in crate::log) fn overlapping(segment: &'a Segment, range: Range<Offset>) -> Self {
+        let blocks = segment.aborts.state().blocks.overlapping(&range).into_iter();
+        Self { segment, range, file: None, blocks, entries: Vec::new().into_iter() }
+    }
+
+    /// The next entry, in the order of the markers. Blocks.
+    pub(in crate::log) fn next(&mut self) -> io::Result<Option<AbortedEntry>> {
+        loop {
+            if let Some(entry) = self.entries.find(|entry| overlaps(entry, &self.range)) {
+                return Ok(Some(entry));
+            }
+            let Some(block) = self.blocks.next() else { return Ok(None) };
+            self.entries = self.read(&block)?.into_iter();
+        }
+    }
+
+    fn read(&mut self, block: &Block) -> io::Result<Vec<AbortedEntry>> {
+        let file = match &self.file {
+            Some(file) => file,
+            None => self.file.insert(self.segment.files.open(FileKind::TransactionIndex)?),
+        };
+        let mut bytes = vec![0; block.entries().len() * ENTRY_LEN];
+        let len = file.read_at(&mut bytes, (block.entries().start * ENTRY_LEN) as u64)?;
+        if len < bytes.len() || crc32c(&bytes) != block.checksum {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        aborted_index::decode(&bytes, self.segment.base).map_err(invalid)
+    }
+}
+
+fn invalid(damage: aborted_index::AbortedIndexDamage) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, damage)
+}

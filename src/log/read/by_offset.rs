@@ -1,0 +1,278 @@
+//! Reading by offset: from the tail in memory, or through index and files.
+
+use std::io;
+use std::sync::Arc;
+
+use smallvec::{SmallVec, smallvec};
+
+use super::slice::{Part, Slice};
+use super::view::{LogView, ReadError, ReadLimit};
+use crate::env::{Cached, File};
+use crate::log::segment::FileKind;
+use crate::log::segment::access::Access;
+use crate::log::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
+use crate::log::segment::header_scan::{BatchStart, StartScan};
+use crate::types::Offset;
+
+/// Step in which a range is brought into the page cache.
+const TOUCH_BYTES: usize = 64 << 10;
+/// Most bytes whose batch headers are checked on a thread that must not block.
+const CACHED_CHECK_BYTES_MAX: u64 = 1 << 20;
+
+impl LogView {
+    /// Reads from memory alone: `Ok(None)` if files must be asked. Never blocks.
+    pub fn read_tail(&self, from: Offset, limit: ReadLimit) -> Result<Option<Slice>, ReadError> {
+        self.check_range(from)?;
+        let end = limit.end.min(self.log_end);
+        if from >= end {
+            return Ok(Some(Slice::default()));
+        }
+        self.tail.want();
+        let Some(first) = self.find_in_tail(from) else { return Ok(None) };
+        let Some(end) = self.end_in_tail(end) else { return Ok(None) };
+        let range = cut(&first, end, &limit);
+        let mut parts = SmallVec::new();
+        if !self.tail.share(range.0, range.1, &mut parts) {
+            return Ok(None);
+        }
+        Ok(Some(Slice { parts, len: (range.1 - range.0) as usize }))
+    }
+
+    /// Reads through index and files. Blocks; also warms the page cache for what it returns.
+    pub fn read_files(&self, from: Offset, limit: ReadLimit) -> Result<Slice, ReadError> {
+        self.read_with(Access::Blocking, from, limit)
+    }
+
+    /// Reads through index and files as far as the page cache has them: `Ok(None)` if the disk must be asked, or the system
+    /// does not tell. Never blocks.
+    pub fn read_cached(&self, from: Offset, limit: ReadLimit) -> Result<Option<Slice>, ReadError> {
+        match self.read_with(Access::Cached, from, limit) {
+            Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// Lets go of the files that readers have opened; the next one opens them again. Blocks.
+    pub fn close_files(&self) {
+        for segment in self.segments.sealed.iter().chain([&self.segments.active]) {
+            segment.files.close();
+        }
+    }
+
+    fn read_with(
+        &self,
+        access: Access,
+        from: Offset,
+        limit: ReadLimit,
+    ) -> Result<Slice, ReadError> {
+        self.check_range(from)?;
+        let end = limit.end.min(self.log_end);
+        if from >= end {
+            return Ok(Slice::default());
+        }
+        for (number, segment) in self.segments.holding(from) {
+            if let Some(first) = self.locate(number, from, access)? {
+                let first = first.map_err(io::Error::from)?;
+                self.close_before(number, access)?;
+                let range = cut(&first, self.end_in_file(number, end, access)?, &limit);
+                return Ok(self.read_segment(number, range, access)?);
+            }
+            // Compaction may have left nothing at or above `from` in this one.
+            if !self.may_have_gaps {
+                segment.tell_of_gap(from);
+            }
+        }
+        Ok(Slice::default())
+    }
+
+    /// The first batch of segment `number` whose last offset is at or above `offset`. A corrupt
+    /// batch that may hold it is reported.
+    pub(in crate::log) fn locate(
+        &self,
+        number: usize,
+        offset: Offset,
+        access: Access,
+    ) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+        let segment = &self.segments[number];
+        let mut scan = segment.scan_from(offset, self.len_of(number), access)?;
+        scan.skip_large_batches();
+        let begun_at = scan.position();
+        let found = self.checked(number, scan)?.find(offset)?;
+        if let Some(Ok(batch)) = &found
+            && batch.position - begun_at > self.index_gap_bytes_max
+        {
+            // The index has lost entries, and every read would scan this far.
+            segment.distrust(FileKind::OffsetIndex, self.len_of(number), access)?;
+        }
+        if let Some(Err(corrupt)) = &found {
+            if access == Access::Cached {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            segment.files.report_corruption(&corrupt.to_string());
+        }
+        Ok(found)
+    }
+
+    /// Checks the batches that `scan` finds in segment `number`.
+    pub(in crate::log) fn checked(
+        &self,
+        number: usize,
+        scan: StartScan,
+    ) -> io::Result<CheckedScan> {
+        let gaps = if self.may_have_gaps { Gaps::Expected } else { Gaps::Unusual };
+        CheckedScan::new(scan, self.segments[number].base..self.end_of(number), gaps)
+    }
+
+    /// The offset at which segment `number` ends.
+    pub(in crate::log) fn end_of(&self, number: usize) -> Offset {
+        self.segments.get(number + 1).map_or(self.log_end, |next| next.base)
+    }
+
+    fn read_segment(
+        &self,
+        number: usize,
+        (start, end): (u64, u64),
+        access: Access,
+    ) -> io::Result<Slice> {
+        if start == end {
+            return Ok(Slice::default());
+        }
+        let file = self.segments[number].open_log(access)?;
+        match (file.cached(start, (end - start) as usize)?, access) {
+            (Cached::All, _) => {}
+            (Cached::Part | Cached::Unknown, Access::Blocking) => touch(&file, start, end)?,
+            (Cached::Part | Cached::Unknown, Access::Cached) => {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+        }
+        let len = (self.sound_end(number, (start, end), access)? - start) as usize;
+        Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
+    }
+
+    /// `end`, or the position of the first corrupt batch after the sound one at `start`. Checks
+    /// what was written before the log was opened, once for readers that follow each other.
+    fn sound_end(
+        &self,
+        number: usize,
+        (start, end): (u64, u64),
+        access: Access,
+    ) -> io::Result<u64> {
+        let segment = &self.segments[number];
+        let unchecked = start..end.min(segment.checks.unscanned_len.get().copied().unwrap_or(0));
+        if unchecked.is_empty() || segment.checks.sound_batches.covers(&unchecked) {
+            return Ok(end);
+        }
+        if access == Access::Cached && unchecked.end - start > CACHED_CHECK_BYTES_MAX {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let log = segment.open_log(access)?;
+        let mut scan = StartScan::with_access(access, log, start, self.len_of(number));
+        scan.skip_large_batches();
+        let mut scan = self.checked(number, scan)?;
+        let mut sound_end = start;
+        while sound_end < unchecked.end {
+            // The consumer gets the error when it asks for that batch.
+            let Some(Ok(batch)) = scan.next()? else { return Ok(sound_end) };
+            sound_end = batch.end();
+        }
+        segment.checks.sound_batches.add(start..sound_end);
+        Ok(end)
+    }
+
+    /// A reader that goes through many segments leaves no descriptors behind: those of the segment before the one it reads
+    /// are closed. Another reader there opens them again.
+    fn close_before(&self, number: usize, access: Access) -> io::Result<()> {
+        let before = number.checked_sub(1).and_then(|before| self.segments.sealed.get(before));
+        match (before, access) {
+            (Some(before), Access::Blocking) => before.files.close(),
+            // Closing may wait for the disk, if the file was deleted meanwhile.
+            (Some(before), Access::Cached) if !before.files.are_closed() => {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            (_, Access::Cached) | (None, Access::Blocking) => {}
+        }
+        Ok(())
+    }
+
+    fn check_range(&self, offset: Offset) -> Result<(), ReadError> {
+        if offset < self.log_start || offset > self.log_end {
+            let (log_start, log_end) = (self.log_start, self.log_end);
+            return Err(ReadError::OutOfRange { offset, log_start, log_end });
+        }
+        Ok(())
+    }
+
+    /// The first batch whose last offset is at or above `offset`, if the tail reaches back so far.
+    fn find_in_tail(&self, offset: Offset) -> Option<BatchStart> {
+        if offset < self.segments.active.base {
+            return None;
+        }
+        let chunk = self.tail.chunk_of(offset)?;
+        let entry = self.segments.active.index.offset_floor_in_memory(offset);
+        let position = entry.map_or(0, |entry| u64::from(entry.position)).max(chunk.position);
+        let mut rest = chunk.bytes().get((position - chunk.position) as usize..)?;
+        let mut position = position;
+        loop {
+            let start = BatchStart::parse(rest, position)?;
+            if start.last_offset >= offset {
+                return Some(start);
+            }
+            position = start.end();
+            rest = rest.get(start.size as usize..)?;
+        }
+    }
+
+    /// Position of the batch that holds `end`, or the end of the segment.
+    fn end_in_tail(&self, end: Offset) -> Option<u64> {
+        if end >= self.log_end {
+            return Some(self.active_end);
+        }
+        self.find_in_tail(end).map(|start| start.position)
+    }
+
+    /// Where a read that stops before the batch holding `end` stops in segment `number`.
+    fn end_in_file(&self, number: usize, end: Offset, access: Access) -> io::Result<u64> {
+        if end >= self.end_of(number) {
+            return Ok(self.len_of(number));
+        }
+        Ok(match self.locate(number, end, access)? {
+            Some(Ok(holder)) => holder.position,
+            Some(Err(corrupt)) => corrupt.position,
+            None => self.len_of(number),
+        })
+    }
+}
+
+/// The positions to return: from the first batch on, within the limit. Only the first batch may exceed it, if at all.
+fn cut(first: &BatchStart, end: u64, limit: &ReadLimit) -> (u64, u64) {
+    let start = first.position;
+    if first.end() > end {
+        return (start, start);
+    }
+    if first.size > limit.bytes_max as u64 {
+        let end = if limit.first_batch_whole { first.end() } else { start };
+        return (start, end);
+    }
+    (start, end.min(start + limit.bytes_max as u64))
+}
+
+/// Brings a range into the page cache, so that sending it need not wait for the disk. What is cached and what is not comes
+/// in runs, so one probe tells for a whole step; only steps that are not there are read.
+fn touch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
+    // The header at `start` has just been read. If the probe misses it, the file system does not
+    // support probes (overlayfs), and every step would be read twice.
+    if file.read_resident_at(&mut [0], start)?.is_none() {
+        return Ok(());
+    }
+    let mut buffer = Vec::new();
+    let mut position = start;
+    while position < end {
+        let len = TOUCH_BYTES.min((end - position) as usize);
+        if file.read_resident_at(&mut [0], position + len as u64 - 1)?.is_none() {
+            buffer.resize(TOUCH_BYTES, 0);
+            file.read_at(&mut buffer[..len], position)?;
+        }
+        position += len as u64;
+    }
+    Ok(())
+}

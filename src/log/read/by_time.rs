@@ -1,0 +1,105 @@
+//! Searching by time (ListOffsets; Kafka's `UnifiedLog.fetchOffsetByTimestamp`).
+
+use std::io;
+
+use super::view::{LogView, OffsetAtTime, TimeQuery};
+use crate::log::codec::stored_records::first_record;
+use crate::log::segment::access::Access;
+use crate::log::segment::header_scan::BatchStart;
+use crate::log::segment::{LargestTimestamp, Segment};
+use crate::types::{Offset, Timestamp};
+
+impl LogView {
+    /// Searches by time; nothing at or beyond `end` is found. Blocks.
+    pub fn offset_at(&self, query: TimeQuery, end: Offset) -> io::Result<Option<OffsetAtTime>> {
+        let found = match query {
+            TimeQuery::At(time) => self.first_at_or_after(time)?,
+            TimeQuery::Max => self.latest()?,
+        };
+        Ok(found.filter(|hit| hit.offset < end))
+    }
+
+    fn first_at_or_after(&self, time: Timestamp) -> io::Result<Option<OffsetAtTime>> {
+        let mut number = self.segments.number_of(self.log_start);
+        while let Some(segment) = self.segments.get(number) {
+            let largest = self.largest_of(number, segment)?.timestamp;
+            if largest >= time && largest > Timestamp::NONE {
+                let hit = self.search_segment(number, segment, time)?;
+                if hit.is_some() {
+                    return Ok(hit);
+                }
+            }
+            number += 1;
+        }
+        Ok(None)
+    }
+
+    /// Time index, then offset index, then the batches from there on, then the records of those that may hold it.
+    fn search_segment(
+        &self,
+        number: usize,
+        segment: &Segment,
+        time: Timestamp,
+    ) -> io::Result<Option<OffsetAtTime>> {
+        let len = self.len_of(number);
+        let from = segment.time_floor(time, len)?.max(self.log_start);
+        let mut scan = self.checked(number, segment.scan_from(from, len, Access::Blocking)?)?;
+        while let Some(start) = scan.next()? {
+            let start = start
+                .inspect_err(|corrupt| segment.files.report_corruption(&corrupt.to_string()))?;
+            if start.max_timestamp < time || start.last_offset < self.log_start {
+                continue;
+            }
+            let is_hit = |offset, timestamp| timestamp >= time && offset >= self.log_start;
+            let hit = find_record(segment, &start, is_hit)?;
+            if hit.is_some() {
+                return Ok(hit);
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first record with the largest timestamp of all.
+    fn latest(&self) -> io::Result<Option<OffsetAtTime>> {
+        let mut best: Option<(usize, LargestTimestamp)> = None;
+        let mut number = 0;
+        while let Some(segment) = self.segments.get(number) {
+            let largest = self.largest_of(number, segment)?;
+            if best.is_none_or(|(_, best)| largest.timestamp > best.timestamp) {
+                best = Some((number, largest));
+            }
+            number += 1;
+        }
+        let Some((number, largest)) = best.filter(|(_, l)| l.timestamp > Timestamp::NONE) else {
+            return Ok(None);
+        };
+        let Some(segment) = self.segments.get(number) else { return Ok(None) };
+        let Some(start) = segment.find(largest.offset, self.len_of(number), Access::Blocking)?
+        else {
+            return Ok(None);
+        };
+        find_record(segment, &start, |_, timestamp| timestamp == largest.timestamp)
+    }
+
+    /// Largest timestamp of segment number `number`.
+    fn largest_of(&self, number: usize, segment: &Segment) -> io::Result<LargestTimestamp> {
+        let is_active = number == self.segments.sealed.len();
+        let indexed = if is_active { self.active_largest } else { segment.largest_timestamp()? };
+        segment.verified_largest(indexed)
+    }
+}
+
+/// The first record of a batch for which `is_hit` holds.
+fn find_record(
+    segment: &Segment,
+    start: &BatchStart,
+    is_hit: impl Fn(Offset, Timestamp) -> bool,
+) -> io::Result<Option<OffsetAtTime>> {
+    let batch = start.read_batch(segment.open_log(Access::Blocking)?.as_ref())?;
+    let hit = first_record(&batch, is_hit)?;
+    Ok(hit.map(|(offset, timestamp)| OffsetAtTime {
+        offset,
+        timestamp,
+        leader_epoch: start.leader_epoch,
+    }))
+}

@@ -1,0 +1,201 @@
+//! Compares a preexisting transaction index with the batches of its segment.
+//!
+//! The file has no checksum, and an emptied one looks like that of a segment without aborts. So
+//! before it answers a reader or the cleaner, the batch headers from the reader's offset to the end
+//! of the segment are compared with it, once while the log is open. A consumer near the end of the
+//! log therefore pays only for its lag. Why: `docs/decisions/16-side-files-are-hints.md`.
+
+use std::collections::HashMap;
+use std::io;
+
+use super::aborted_txns::FileEntries;
+use super::txn_index_rebuild::OpenTransactions;
+use super::view::LogView;
+use crate::log::codec::batch::BatchHeader;
+use crate::log::format::aborted_index::AbortedEntry;
+use crate::log::segment::Segment;
+use crate::log::segment::access::Access;
+use crate::log::segment::checked_scan::has_valid_checksum;
+use crate::log::segment::findings::is_damage;
+use crate::log::segment::txn_index::state::{Trust, Verified};
+use crate::types::{Offset, Outcome, ProducerId};
+
+/// What a comparison found.
+enum Verdict {
+    /// The index is right, and these transactions are open at the end.
+    Matches(OpenTransactions),
+    Differs,
+    /// The batches cannot vouch for anything.
+    LogIsCorrupt,
+}
+
+impl Segment {
+    /// What is verified of its transaction index, if that is not enough for a reader at `from`.
+    pub(in crate::log) fn unverified_for(&self, from: Offset) -> Option<Verified> {
+        match self.aborts.state().trust {
+            Trust::Preexisting(verified) if from.max(self.base) < verified.from => Some(verified),
+            _ => None,
+        }
+    }
+}
+
+impl LogView {
+    /// Verifies all of the transaction index of segment `number`, or searches for a lost one.
+    pub(in crate::log) fn verify_transaction_index(&self, number: usize) -> io::Result<()> {
+        self.verify_aborted(number, self.segments[number].base)?;
+        self.searched(number).map(drop)
+    }
+
+    /// Makes sure that the transaction index of segment `number` is right for a reader at `from`,
+    /// or is not used any more. Blocks.
+    pub(in crate::log) fn verify_aborted(&self, number: usize, from: Offset) -> io::Result<()> {
+        let segment = &self.segments[number];
+        let _one_at_a_time = segment.aborts.scanning.lock();
+        let Some(Verified { from: verified_from, end, .. }) = segment.unverified_for(from) else {
+            return Ok(());
+        };
+        // At least twice as much as before, or a consumer that seeks backwards costs the square.
+        let doubled = verified_from.plus(verified_from.get() - end.get());
+        let from = from.min(doubled).max(segment.base);
+        let stable_to = match self.compare(number, from, end) {
+            Ok(Verdict::Matches(open)) => open.first_offset().unwrap_or(end),
+            Ok(Verdict::LogIsCorrupt) => segment.base,
+            Ok(Verdict::Differs) if !self.has_valid_checksums(number)? => segment.base,
+            Err(error) if !is_damage(&error) => return Err(error),
+            Ok(Verdict::Differs) | Err(_) => {
+                // Fails if the whole segment is gone, in which case the index is not to blame.
+                segment.open_log(Access::Blocking)?;
+                segment
+                    .distrust_transaction_index("the index does not match the segment's markers");
+                return Ok(());
+            }
+        };
+        if let Trust::Preexisting(verified) = &mut segment.aborts.state().trust {
+            *verified = Verified { from, end, stable_to };
+        }
+        Ok(())
+    }
+
+    fn compare(&self, number: usize, from: Offset, end: Offset) -> io::Result<Verdict> {
+        let segment = &self.segments[number];
+        let mut replay = self.begin_replay(number, from)?;
+        let mut entries = FileEntries::overlapping(segment, from..end);
+        let mut next_entry = entries.next()?;
+        let mut scan = self.checked(number, segment.scan_once(from, self.len_of(number))?)?;
+        while let Some(batch) = scan.next()? {
+            let Ok(batch) = batch else { return Ok(Verdict::LogIsCorrupt) };
+            if batch.base_offset >= end {
+                break;
+            }
+            let Some(header) = batch.header.filter(BatchHeader::is_transactional) else { continue };
+            if batch.last_offset < from {
+                continue;
+            }
+            if !header.is_control() {
+                replay.open.add(header.producer_id, header.base_offset);
+                continue;
+            }
+            let outcome = batch.read_marker(scan.inner().file().as_ref())?.map(|end| end.outcome);
+            let entry = next_entry.filter(|entry| entry.last_offset <= batch.last_offset);
+            if entry.is_some() {
+                next_entry = entries.next()?;
+            }
+            if !replay.end_transaction(&header, outcome, entry) {
+                return Ok(Verdict::Differs);
+            }
+        }
+        if next_entry.is_some_and(|entry| entry.last_offset < end) {
+            return Ok(Verdict::Differs);
+        }
+        if from == segment.base && self.segments.get(number + 1).is_some_and(|n| n.base == end) {
+            segment.aborts.state().open_at_end = Some(Box::new(replay.all_open()));
+        }
+        Ok(Verdict::Matches(replay.all_open()))
+    }
+
+    /// Readers of earlier segments depend on where the transactions that end here begin.
+    fn begin_replay(&self, number: usize, from: Offset) -> io::Result<Replay> {
+        let mut replay = Replay::default();
+        if number == 0 || from > self.segments[number].base {
+            return Ok(replay);
+        }
+        replay.lowest_first_offset = Some(from);
+        for (producer, first_offset) in self.open_before(number)?.iter() {
+            replay.inherited.insert(producer, first_offset);
+            if self.may_still_have(producer, first_offset)? {
+                replay.open.add(producer, first_offset);
+            }
+        }
+        Ok(replay)
+    }
+
+    /// False if compaction has removed the first batch of a transaction. It may then have removed
+    /// the marker and the index entry too, while a snapshot still calls the transaction open.
+    fn may_still_have(&self, producer: ProducerId, first_offset: Offset) -> io::Result<bool> {
+        if first_offset < self.segments[0].base {
+            return Ok(!self.may_have_gaps);
+        }
+        let number = self.segments.number_of(first_offset);
+        let mut scan = self.segments[number].scan_once(first_offset, self.len_of(number))?;
+        let batch = crate::log::segment::first_reaching(&mut scan, first_offset)?;
+        let header = batch.and_then(|batch| batch.header);
+        Ok(header.is_some_and(|h| h.base_offset == first_offset && h.producer_id == producer))
+    }
+
+    /// A flipped bit in a marker must not cost the index its entry.
+    fn has_valid_checksums(&self, number: usize) -> io::Result<bool> {
+        let segment = &self.segments[number];
+        let mut scan = segment.scan_once(segment.base, self.len_of(number))?;
+        while let Some(batch) = scan.next()? {
+            if !has_valid_checksum(scan.file().as_ref(), &batch)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// The transactions at one point of a comparison.
+#[derive(Debug, Default)]
+struct Replay {
+    /// Those with batches in the log.
+    open: OpenTransactions,
+    /// First offsets of those that were open at the start of the segment.
+    inherited: HashMap<ProducerId, Offset>,
+    /// Where any other begins at the earliest, if that is known.
+    lowest_first_offset: Option<Offset>,
+    last_markers: HashMap<ProducerId, Offset>,
+}
+
+impl Replay {
+    /// Passes a control batch; false unless `entry` is what the index must have for it.
+    fn end_transaction(
+        &mut self,
+        marker: &BatchHeader,
+        outcome: Option<Outcome>,
+        entry: Option<AbortedEntry>,
+    ) -> bool {
+        let (producer, offset) = (marker.producer_id, marker.last_offset());
+        let first_batch = self.open.remove(producer);
+        let inherited = self.inherited.remove(&producer);
+        let previous_marker = self.last_markers.insert(producer, offset);
+        let Some(entry) = entry else {
+            return outcome != Some(Outcome::Abort) || first_batch.is_none();
+        };
+        // Compaction removes batches but leaves the first offset, so only bounds are known.
+        let lowest = previous_marker.map(|marker| marker.plus(1)).or(self.lowest_first_offset);
+        let begins_in_bounds = first_batch.is_none_or(|first| entry.first_offset <= first)
+            && (lowest <= Some(entry.first_offset) || inherited == Some(entry.first_offset));
+        outcome != Some(Outcome::Commit)
+            && (entry.producer_id, entry.last_offset) == (producer, offset)
+            && begins_in_bounds
+            && self.open.first_offset().is_none_or(|first| entry.last_stable_offset <= first)
+    }
+
+    fn all_open(&self) -> OpenTransactions {
+        let mut all = OpenTransactions::default();
+        let inherited = self.inherited.iter().map(|(producer, first)| (*producer, *first));
+        inherited.chain(self.open.iter()).for_each(|(producer, first)| all.add(producer, first));
+        all
+    }
+}

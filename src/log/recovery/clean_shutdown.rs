@@ -1,0 +1,119 @@
+//! What is looked at after a clean stop: the end of the last segment.
+//!
+//! Kafka trusts it. With a torn or zero tail, an index entry behind the end or a lost time index it then refuses to start,
+//! serves less than there is, appends behind garbage or answers timestamp questions wrongly. Here the last index entries and
+//! the batches behind them must fit; if they do not, the whole segment is scanned. Checksums
+//! are not looked at here: readers see a flipped bit in a batch that is whole.
+
+use std::io;
+use std::ops::Range;
+
+use super::discover::FoundSegment;
+use crate::log::format::time_index::TimeEntry;
+use crate::log::segment::access::Access;
+use crate::log::segment::index::{read_offset_entry, read_time_entry};
+use crate::log::segment::{FileKind, LargestTimestamp, Segment};
+use crate::types::{Offset, Timestamp};
+
+/// Where a segment ends that was closed properly.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct TailCheck {
+    /// Behind the last whole batch.
+    pub(in crate::log) end: u64,
+    pub(in crate::log) log_end: Offset,
+    pub(in crate::log) largest: LargestTimestamp,
+    /// −1 for none.
+    pub(in crate::log) last_time_entry: Timestamp,
+}
+
+/// Looks at the end of a segment; the inner error says why it must be rebuilt. Reads O(1).
+pub(in crate::log) fn check_tail(
+    found: &FoundSegment,
+) -> io::Result<Result<TailCheck, &'static str>> {
+    let segment = &found.segment;
+    if found.len == 0 {
+        return Ok(Ok(TailCheck {
+            end: 0,
+            log_end: segment.base,
+            largest: LargestTimestamp::none(segment.base),
+            last_time_entry: Timestamp::NONE,
+        }));
+    }
+    if !last_offset_entry_fits(segment, found.len)? || segment.has_damaged_index() {
+        segment.files.report_index(FileKind::OffsetIndex, "its last entry points at no batch");
+        return Ok(Err("the last entry of the offset index points at no batch"));
+    }
+    let last_times = last_time_entries(segment)?;
+    let mut largest = LargestTimestamp::by_entry(last_times.last().copied(), segment.base);
+    let last_time_entry = largest.timestamp;
+    let mut scan = segment.scan_from(Offset::new(i64::MAX), found.len, Access::Blocking)?;
+    let mut end = scan.position();
+    let mut log_end = segment.base;
+    while let Some(start) = scan.next()? {
+        if start.base_offset < log_end || start.last_offset < start.base_offset {
+            break;
+        }
+        if !fits_segment(segment, start.last_offset) {
+            // Whether it is good data is for those to say who read all of it.
+            return Ok(Err("an offset is too far from the segment's own"));
+        }
+        if start.max_timestamp > largest.timestamp {
+            largest =
+                LargestTimestamp { timestamp: start.max_timestamp, offset: start.last_offset };
+        }
+        end = start.end();
+        log_end = start.last_offset.plus(1);
+    }
+    if log_end == segment.base {
+        return Ok(Err("it holds no batch where it should"));
+    }
+    if !time_index_fits(&last_times, segment.base..log_end, largest.timestamp)
+        || !segment.ends_with_largest(largest.timestamp, end)?
+    {
+        segment
+            .files
+            .report_index(FileKind::TimeIndex, "its last entry does not match the segment");
+        return Ok(Err("the time index does not belong to it"));
+    }
+    Ok(Ok(TailCheck { end, log_end, largest, last_time_entry }))
+}
+
+/// The last entry must rise above the one before it and name the last offset of the batch that it points at.
+fn last_offset_entry_fits(segment: &Segment, len: u64) -> io::Result<bool> {
+    let count = segment.index.counts().offsets;
+    let Some(last) = count.checked_sub(1) else { return Ok(true) };
+    let file = segment.files.open(FileKind::OffsetIndex)?;
+    let entry = read_offset_entry(file.as_ref(), Access::Blocking, segment.base, last)?;
+    if entry.position == 0 || u64::from(entry.position) >= len {
+        return Ok(false);
+    }
+    if let Some(before) = last.checked_sub(1) {
+        let before = read_offset_entry(file.as_ref(), Access::Blocking, segment.base, before)?;
+        if before.offset >= entry.offset || before.position >= entry.position {
+            return Ok(false);
+        }
+    }
+    let batch = segment.scan_from(Offset::new(i64::MAX), len, Access::Blocking)?.next()?;
+    Ok(batch.is_some_and(|batch| batch.last_offset == entry.offset))
+}
+
+/// The last two, or as many as there are.
+fn last_time_entries(segment: &Segment) -> io::Result<Vec<TimeEntry>> {
+    let count = segment.index.counts().times;
+    if count == 0 {
+        return Ok(Vec::new());
+    }
+    let file = segment.files.open_once(FileKind::TimeIndex)?;
+    let read = |at| read_time_entry(file.as_ref(), segment.base, at);
+    (count.saturating_sub(2)..count).map(read).collect()
+}
+
+/// A closed segment with timestamps has a closing entry, which lies in it.
+fn time_index_fits(last: &[TimeEntry], offsets: Range<Offset>, largest: Timestamp) -> bool {
+    let rise = last.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
+    last.last().map_or(largest == Timestamp::NONE, |entry| rise && offsets.contains(&entry.offset))
+}
+
+fn fits_segment(segment: &Segment, last_offset: Offset) -> bool {
+    last_offset.get().saturating_sub(segment.base.get()) <= i64::from(i32::MAX)
+}

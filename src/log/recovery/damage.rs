@@ -1,0 +1,223 @@
+//! Tells a torn tail, which recovery truncates, from damage, which it must not
+//! (`docs/decisions/14-damaged-logs.md`). Recovery and `highwater repair` share these rules.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::complete_swaps::base_of;
+use super::open::StartMode;
+use crate::config::{Durability, TopicSettings};
+use crate::env::{File, FileSystem, OpenMode};
+use crate::log::codec::batch::BatchHeader;
+use crate::log::codec::scan::StoredBatch;
+use crate::log::codec::scan::resync::BadRange;
+use crate::log::segment::header_scan::StartScan;
+use crate::log::segment::{FileKind, file_name};
+use crate::types::Offset;
+
+/// What the log directory knows of the previous run of a log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Evidence {
+    /// The checkpointed recovery point, also after a clean stop: the log must reach it.
+    pub(crate) synced_to: Offset,
+    /// The machine has not rebooted and no sync has failed, so every write is still there.
+    pub(crate) cache_survived: bool,
+}
+
+impl Evidence {
+    /// Nothing is known.
+    pub(crate) const NONE: Self = Self { synced_to: Offset::ZERO, cache_survived: false };
+}
+
+/// Damage that keeps a log from being opened. Nothing was removed from it.
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
+pub(in crate::log) struct Corruption {
+    pub(in crate::log) file: PathBuf,
+    pub(in crate::log) reason: String,
+}
+
+impl Corruption {
+    pub(in crate::log) fn error(file: PathBuf, cause: &str) -> io::Error {
+        let reason = format!(
+            "{cause}; no record was removed. Restore the files, or stop the broker and run \
+             `highwater repair`"
+        );
+        io::Error::other(Self { file, reason })
+    }
+}
+
+/// Everything that decides about an invalid batch in one log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DamageRules {
+    start: StartMode,
+    synced_to: Offset,
+    log_start: Offset,
+    /// Compaction may have removed offsets below this one.
+    gaps_below: Offset,
+    /// Unsynced writes may be missing, or the topic does not promise to keep them.
+    holes_expected: bool,
+}
+
+impl DamageRules {
+    pub(crate) fn new(
+        settings: &TopicSettings,
+        start: StartMode,
+        evidence: Evidence,
+        log_start: Offset,
+        cleaned_to: Offset,
+    ) -> Self {
+        let compact = settings.cleanup_policy.compact;
+        Self {
+            start,
+            synced_to: evidence.synced_to,
+            log_start,
+            gaps_below: if compact { Offset::new(i64::MAX) } else { cleaned_to },
+            holes_expected: !evidence.cache_survived || settings.durability != Durability::Fsync,
+        }
+    }
+
+    /// The offset that the log must reach.
+    pub(in crate::log) fn synced_to(&self) -> Offset {
+        self.synced_to
+    }
+
+    /// True if a log that ends at `log_end` has lost synced records.
+    pub(in crate::log) fn ends_early(&self, log_end: Offset) -> bool {
+        log_end.max(self.log_start) < self.synced_to
+    }
+
+    /// True if a crash may have lost the write of the batch at `offset` and kept later ones.
+    pub(in crate::log) fn may_be_unwritten(&self, offset: Offset) -> bool {
+        let is_unsynced = match self.start {
+            StartMode::Clean => false,
+            StartMode::Unclean { recovery_point } => offset >= recovery_point,
+        };
+        is_unsynced && self.holes_expected
+    }
+
+    /// True if neither compaction nor a deletion explains a gap that ends at `next_base`.
+    pub(in crate::log) fn is_unexplained_gap(&self, next_base: Offset) -> bool {
+        next_base > self.gaps_below.max(self.log_start)
+    }
+
+    /// True if all records below `offset` were deleted.
+    pub(in crate::log) fn is_deleted_below(&self, offset: Offset) -> bool {
+        offset <= self.log_start
+    }
+
+    /// True if the log may be truncated at `bad`, where it has reached `log_end`, without an
+    /// operator. `next_base` is that of the next segment.
+    pub(in crate::log) fn is_torn(
+        &self,
+        bad: &BadRange,
+        log_end: Offset,
+        next_base: Option<Offset>,
+    ) -> bool {
+        if bad.hides_valid_data() || next_base.is_some_and(|next| next != log_end) {
+            return bad.looks_unwritten && self.may_be_unwritten(log_end);
+        }
+        next_base.is_some() || !self.ends_early(log_end)
+    }
+
+    /// The header of a damaged batch that can stay in the log and be served as it is stored: its
+    /// neighbours confirm its length and offsets, and no transaction depends on it.
+    pub(in crate::log) fn servable(
+        &self,
+        bad: &BadRange,
+        log_end: Offset,
+        next_base: Option<Offset>,
+    ) -> Option<BatchHeader> {
+        let following = bad.resumes_at.or(next_base).unwrap_or(self.synced_to);
+        bad.framed().filter(|header| {
+            let fits = header.base_offset == log_end
+                && header.last_offset_delta >= 0
+                && header.last_offset().plus(1) == following;
+            fits && !header.is_transactional() && !header.is_control()
+        })
+    }
+
+    /// Why the batch at `position` cannot follow `log_end`, if it cannot. Blocks after a gap.
+    pub(in crate::log) fn defect(
+        &self,
+        (file, position): (&dyn File, u64),
+        batch: &StoredBatch<'_>,
+        log_end: Offset,
+        next_base: Option<Offset>,
+    ) -> io::Result<Option<String>> {
+        if let Err(damage) = batch.verify() {
+            return Ok(Some(damage.to_string()));
+        }
+        let (first, last) = (batch.offset_field(), batch.last_offset());
+        let end = position + batch.bytes().len() as u64;
+        if end > i32::MAX as u64 {
+            return Ok(Some("a segment is shorter than 2^31 bytes".to_owned()));
+        }
+        let is_misplaced = match batch.header() {
+            Some(header) if first > log_end => {
+                self.is_displaced(&header, log_end, offset_at(file, end)?.or(next_base))
+            }
+            _ => first < log_end,
+        };
+        Ok(is_misplaced.then(|| format!("offsets {first}..={last} do not follow {log_end}")))
+    }
+
+    /// No checksum covers a base offset. One that was damaged upwards shows as a gap that what
+    /// follows does not have; in the last batch of a log, as a gap made by one changed byte.
+    fn is_displaced(&self, header: &BatchHeader, log_end: Offset, next: Option<Offset>) -> bool {
+        let end_without_gap = log_end.plus(i64::from(header.last_offset_delta) + 1);
+        if let Some(next) = next {
+            return (end_without_gap..=header.last_offset()).contains(&next);
+        }
+        let changed = (header.base_offset.get() ^ log_end.get()).to_be_bytes();
+        let is_one_byte = changed.iter().filter(|byte| **byte != 0).count() == 1;
+        let is_confirmed = header.last_offset().plus(1) == self.synced_to;
+        end_without_gap == self.synced_to
+            || (is_one_byte && !is_confirmed && self.is_unexplained_gap(header.base_offset))
+    }
+
+    /// The `.log` of a segment in the middle of the log that is gone while its index is there.
+    /// Compaction leaves gaps, but no such index. Reads only if there is one.
+    pub(in crate::log) fn missing_segment(
+        &self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        names: &BTreeSet<String>,
+    ) -> io::Result<Option<Offset>> {
+        let logs = bases_of(names, FileKind::Log);
+        for base in bases_of(names, FileKind::OffsetIndex).difference(&logs) {
+            let (Some(before), Some(next)) = (logs.range(..base).last(), logs.range(base..).next())
+            else {
+                continue;
+            };
+            let path = directory.join(file_name(*before, FileKind::Log));
+            if !self.is_deleted_below(*next) && end_of(files, &path, *before)? <= *base {
+                return Ok(Some(*base));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The base offsets of the files of one kind.
+pub(in crate::log) fn bases_of(names: &BTreeSet<String>, kind: FileKind) -> BTreeSet<Offset> {
+    let of_kind = names.iter().filter(|name| name.get(21..) == Some(kind.extension()));
+    of_kind.filter_map(base_of).collect()
+}
+
+fn end_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
+    let file = files.open(path, OpenMode::ReadOnly)?;
+    let len = file.len()?;
+    let (mut scan, mut end) = (StartScan::new(file, 0, len), base);
+    while let Some(start) = scan.next()? {
+        end = start.last_offset.plus(1);
+    }
+    Ok(end)
+}
+
+fn offset_at(file: &dyn File, position: u64) -> io::Result<Option<Offset>> {
+    let mut field = [0; 8];
+    let is_whole = file.read_at(&mut field, position)? == field.len();
+    Ok(is_whole.then(|| Offset::new(i64::from_be_bytes(field))))
+}

@@ -1,0 +1,78 @@
+//! After a kill the last segment mostly goes on as the broker had it: with its index entries and its producers in memory, until a roll,
+//! an interim snapshot or the stop writes them. Three files less to write and to sync are most of the recovery of a small log.
+//!
+//! That is safe as long as nothing on disk describes batches that are gone, since others are about to take their offsets.
+
+use std::io;
+use std::sync::Arc;
+
+use super::discover::FoundSegment;
+use super::loader::{Ended, Rebuilt, Recovery};
+use super::open::StartMode;
+use crate::log::format::offset_index;
+use crate::log::format::offset_index::OffsetIndex;
+use crate::log::format::time_index;
+use crate::log::format::time_index::TimeIndex;
+use crate::log::segment::{FileKind, file_name};
+
+/// A larger index is written anew rather than read: Kafka's are 10 MiB of zeros when it was killed.
+const INDEX_BYTES_MAX: usize = 4 << 10;
+
+impl Recovery<'_> {
+    /// May what lies beside the last segment, which has just been scanned, stay as it is?
+    pub(in crate::log) fn may_stay_unfinished(
+        &mut self,
+        found: &FoundSegment,
+        rebuilt: &Rebuilt,
+    ) -> io::Result<bool> {
+        let StartMode::Unclean { recovery_point } = self.args.start else { return Ok(false) };
+        let (base, log_end) = (found.segment.base, rebuilt.log_end);
+        let is_whole =
+            found.len > 0 && rebuilt.active.position == found.len && log_end >= recovery_point;
+        let has_aborts = found.has_transaction_index || !rebuilt.aborted.is_empty();
+        if !is_whole || has_aborts || self.snapshots.newest().is_some_and(|at| at > log_end) {
+            return Ok(false);
+        }
+        let offsets = |bytes: &[u8]| {
+            OffsetIndex::new(bytes, base).sound_entries(found.len) * offset_index::ENTRY_LEN
+        };
+        let times = |bytes: &[u8]| {
+            TimeIndex::new(bytes, base).sound_entries(log_end.plus(-1)) * time_index::ENTRY_LEN
+        };
+        Ok(self.is_sound(found, FileKind::OffsetIndex, offsets)?
+            && self.is_sound(found, FileKind::TimeIndex, times)?)
+    }
+
+    /// Only the batches above the recovery point are to be synced.
+    pub(in crate::log) fn leave_unfinished(&mut self, rebuilt: Rebuilt) -> io::Result<Ended> {
+        let Rebuilt { mut active, log_end, producers, .. } = rebuilt;
+        if self.args.start != (StartMode::Unclean { recovery_point: log_end }) {
+            if self.read_from_disk != Some(active.segment.base) {
+                self.unsynced.files.push(Arc::clone(active.log()?));
+            }
+            self.unsynced.directories.push(self.directory.to_path_buf());
+        }
+        if self.snapshots.newest().is_some_and(|at| at > active.segment.base) {
+            // Removes one that is torn.
+            self.load_snapshot(log_end)?;
+        }
+        self.carried = Some((log_end, producers));
+        self.progress.segment_done();
+        Ok(Ended { active, log_end, was_cut: false })
+    }
+
+    /// True if there is no such index, or a small one that is sound to its end.
+    fn is_sound(
+        &self,
+        found: &FoundSegment,
+        kind: FileKind,
+        sound_bytes: impl Fn(&[u8]) -> usize,
+    ) -> io::Result<bool> {
+        if !self.names.contains(&file_name(found.segment.base, kind)) {
+            return Ok(true);
+        }
+        let mut bytes = [0; INDEX_BYTES_MAX + 1];
+        let len = found.segment.files.open_once(kind)?.read_at(&mut bytes, 0)?;
+        Ok(len < bytes.len() && sound_bytes(&bytes[..len]) == len)
+    }
+}

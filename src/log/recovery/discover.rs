@@ -1,0 +1,96 @@
+//! The segments that a partition's directory holds.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::complete_swaps::base_of;
+use crate::env::FileSystem;
+use crate::log::format::{offset_index, time_index};
+use crate::log::read::aborted_txns as aborted;
+use crate::log::segment::index::{EntryCounts, SegmentIndex};
+use crate::log::segment::{FileKind, Segment, SegmentFiles, file_name};
+use crate::types::Offset;
+
+/// A segment as its files are.
+#[derive(Clone, Debug)]
+pub(in crate::log) struct FoundSegment {
+    pub(in crate::log) segment: Arc<Segment>,
+    /// Bytes of the `.log`.
+    pub(in crate::log) len: u64,
+    /// An index is missing or cannot be one.
+    pub(in crate::log) must_be_rebuilt: bool,
+    pub(in crate::log) has_transaction_index: bool,
+}
+
+impl FoundSegment {
+    /// It is taken as it is, and ends at `end`. Readers verify what they need of it.
+    pub(in crate::log) fn trust_up_to(&self, end: Offset) {
+        self.segment.set_preexisting(self.len, end, self.has_transaction_index);
+    }
+}
+
+/// All segments in order. Index files without a `.log` are removed.
+pub(in crate::log) fn find_segments(
+    files: &Arc<dyn FileSystem>,
+    directory: &Arc<Path>,
+    names: &BTreeSet<String>,
+) -> io::Result<Vec<FoundSegment>> {
+    let is_log = |base: Offset| names.contains(&file_name(base, FileKind::Log));
+    let mut found = Vec::new();
+    for name in names {
+        let Some(base) = base_of(name) else { continue };
+        if *name == file_name(base, FileKind::Log) {
+            found.push(find_segment(files, directory, names, base)?);
+        } else if !is_log(base) && is_index(name) {
+            tracing::warn!(directory = %directory.display(), name, "an index without its log is removed");
+            files.remove_file(&directory.join(name))?;
+        }
+    }
+    Ok(found)
+}
+
+fn is_index(name: &str) -> bool {
+    let kinds = [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
+    kinds.iter().any(|kind| name.ends_with(&format!(".{}", kind.extension())))
+}
+
+fn find_segment(
+    files: &Arc<dyn FileSystem>,
+    directory: &Arc<Path>,
+    names: &BTreeSet<String>,
+    base: Offset,
+) -> io::Result<FoundSegment> {
+    let segment_files = SegmentFiles::new(Arc::clone(files), Arc::clone(directory), base);
+    let len_of = |kind| -> io::Result<Option<u64>> {
+        if !names.contains(&file_name(base, kind)) {
+            return Ok(None);
+        }
+        Ok(files.stat(&segment_files.path(kind))?.map(|stat| stat.len_bytes))
+    };
+    let len = len_of(FileKind::Log)?.unwrap_or(0);
+    let offsets =
+        len_of(FileKind::OffsetIndex)?.and_then(|len| entries(len, offset_index::ENTRY_LEN));
+    let times = len_of(FileKind::TimeIndex)?.and_then(|len| entries(len, time_index::ENTRY_LEN));
+    // A segment that nothing was ever appended to has no index files yet.
+    let mut must_be_rebuilt = len > 0 && (offsets.is_none() || times.is_none());
+    let counts = EntryCounts { offsets: offsets.unwrap_or(0), times: times.unwrap_or(0) };
+    let index = Arc::new(SegmentIndex::new(base, counts));
+    let segment = Segment::new(base, Arc::new(segment_files), index, len);
+    let has_transaction_index = names.contains(&file_name(base, FileKind::TransactionIndex));
+    if has_transaction_index {
+        match aborted::read(&segment) {
+            Ok(aborted) => segment.set_aborted(&aborted),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => must_be_rebuilt = true,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(FoundSegment { segment: Arc::new(segment), len, must_be_rebuilt, has_transaction_index })
+}
+
+/// Number of entries, `None` if the last one is torn.
+fn entries(len: u64, entry_len: usize) -> Option<usize> {
+    let len = usize::try_from(len).ok()?;
+    len.is_multiple_of(entry_len).then_some(len / entry_len)
+}

@@ -1,0 +1,136 @@
+//! A recovery that begins in the midst of a segment: at the newest producer snapshot that the recovery point has reached, be it an
+//! interim one (`interim`) or that of a clean stop.
+//!
+//! Batches, epochs and aborted transactions below the recovery point were synced. The indexes were not: their sound beginnings are
+//! kept, and the rest up to the snapshot is made of the batches' headers. If anything does not fit, the whole segment is scanned.
+
+use std::io;
+use std::sync::Arc;
+
+use super::discover::FoundSegment;
+use super::loader::{Rebuilt, Recovery};
+use super::open::StartMode;
+use super::recover_segment::bypass_cache;
+use crate::log::format::offset_index;
+use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
+use crate::log::format::time_index;
+use crate::log::format::time_index::{TimeEntry, TimeIndex};
+use crate::log::read::aborted_txns as aborted;
+use crate::log::segment::active::{ActiveSegment, ActiveState};
+use crate::log::segment::header_scan::StartScan;
+use crate::log::segment::index::EntryCounts;
+use crate::log::segment::{FileKind, LargestTimestamp, Segment};
+use crate::log::write::interim_snapshot::step_bytes;
+use crate::types::Offset;
+
+/// Most that is read of an index: all of it with the default settings. Entries behind it are made again.
+const INDEX_BYTES_MAX: u64 = 3 << 20;
+
+impl Recovery<'_> {
+    /// What need not be scanned of the segment that holds the recovery point.
+    pub(in crate::log) fn resume(&mut self, all: &[FoundSegment]) -> io::Result<Option<Rebuilt>> {
+        let StartMode::Unclean { recovery_point } = self.args.start else { return Ok(None) };
+        let (below, above) =
+            all.split_at(all.partition_point(|found| found.segment.base < recovery_point));
+        let Some(found) = below.last() else { return Ok(None) };
+        let is_whole = !found.must_be_rebuilt && !self.epochs.entries().is_empty();
+        if !is_whole || found.len < step_bytes(&self.args.settings) {
+            return Ok(None);
+        }
+        // Not the snapshot of a roll, which knows of one batch of each producer only.
+        let up_to = above
+            .first()
+            .map_or(recovery_point, |next| recovery_point.min(next.segment.base.plus(-1)));
+        let (log_end, producers) = self.load_snapshot(up_to)?;
+        if log_end <= found.segment.base {
+            return Ok(None);
+        }
+        let Some(active) = self.index_up_to(found, log_end)? else { return Ok(None) };
+        let mut aborted =
+            if found.has_transaction_index { aborted::read(&found.segment)? } else { Vec::new() };
+        aborted.retain(|entry| entry.last_offset < log_end);
+        Ok(Some(Rebuilt { active, log_end, producers, aborted }))
+    }
+
+    /// The segment as it was when it ended at `end`; `None` if its batches do not bear out the indexes, or do not end there.
+    fn index_up_to(&self, found: &FoundSegment, end: Offset) -> io::Result<Option<ActiveSegment>> {
+        let base = found.segment.base;
+        let KeptEntries { counts, mut offset, mut time } = KeptEntries::read(found, end)?;
+        let largest = LargestTimestamp::by_entry(time, base);
+        let position = offset.map_or(0, |entry| u64::from(entry.position));
+        let mut active = self.activate(
+            Arc::new(found.segment.with_entries(counts)),
+            ActiveState {
+                position,
+                largest,
+                last_time_entry: largest.timestamp,
+                saved: counts,
+                created: true,
+                begun: self.env.clock.wall(),
+            },
+        );
+        let mut scan =
+            StartScan::new(found.segment.files.open(FileKind::Log)?, position, found.len);
+        active.segment.set_unscanned(found.len);
+        let mut next = base;
+        while let Some(batch) =
+            scan.next()?.filter(|batch| (next..end).contains(&batch.last_offset))
+        {
+            let reached = time.take_if(|entry| entry.offset <= batch.last_offset);
+            let fits = offset.take().is_none_or(|entry| entry.offset == batch.last_offset)
+                && reached.is_none_or(|entry| {
+                    entry == TimeEntry { timestamp: batch.max_timestamp, offset: batch.last_offset }
+                });
+            if !fits || !active.can_index(&(&batch).into()) {
+                return Ok(None);
+            }
+            active.written(&(&batch).into(), &self.args.settings);
+            next = batch.last_offset.plus(1);
+        }
+        if next < end {
+            return Ok(None);
+        }
+        cut_index(&found.segment, FileKind::OffsetIndex, counts.offsets * offset_index::ENTRY_LEN)?;
+        cut_index(&found.segment, FileKind::TimeIndex, counts.times * time_index::ENTRY_LEN)?;
+        Ok(Some(active))
+    }
+}
+
+/// The beginnings of both indexes, with the last entry of each.
+#[derive(Debug, Default)]
+struct KeptEntries {
+    counts: EntryCounts,
+    offset: Option<OffsetEntry>,
+    time: Option<TimeEntry>,
+}
+
+impl KeptEntries {
+    /// Those below `end`. Offset entries go no further than time entries: behind the last of those, others may have been lost.
+    fn read(found: &FoundSegment, end: Offset) -> io::Result<Self> {
+        let base = found.segment.base;
+        let bytes = read_index(&found.segment, FileKind::TimeIndex)?;
+        let index = TimeIndex::new(&bytes, base);
+        let times = index.sound_entries(end.plus(-1));
+        let Some(time) = index.prefix(times).last() else { return Ok(Self::default()) };
+        drop(bytes);
+        let bytes = read_index(&found.segment, FileKind::OffsetIndex)?;
+        let index = OffsetIndex::new(&bytes, base);
+        let sound = index.iter().take(index.sound_entries(found.len));
+        let offsets = sound.take_while(|entry| entry.offset <= time.offset).count();
+        let offset = index.prefix(offsets).last();
+        Ok(Self { counts: EntryCounts { offsets, times }, offset, time: Some(time) })
+    }
+}
+
+/// From the disk: the entries that are kept are not written again.
+fn read_index(segment: &Segment, kind: FileKind) -> io::Result<Vec<u8>> {
+    let file = segment.files.open(kind)?;
+    bypass_cache(file.as_ref())?;
+    let mut bytes = vec![0; file.len()?.min(INDEX_BYTES_MAX) as usize];
+    file.read_at(&mut bytes, 0)?;
+    Ok(bytes)
+}
+
+fn cut_index(segment: &Segment, kind: FileKind, len_bytes: usize) -> io::Result<()> {
+    segment.files.open(kind)?.set_len(len_bytes as u64)
+}

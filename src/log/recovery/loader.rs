@@ -1,0 +1,528 @@
+//! From the files of a partition to the state of its log.
+//!
+//! After a clean stop only the end of the last segment is checked (`tail_check`). Otherwise all that
+//! lies above the recovery point is scanned (`rescan`), from the snapshot in front of it on
+//! (`resume`), and indexes, epochs, producer state and the transaction index are rebuilt. A torn
+//! tail is saved and truncated; any other damage removes nothing (`damage`).
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::clean_shutdown::{TailCheck, check_tail};
+use super::damage::{Corruption, DamageRules, Evidence};
+use super::discover::{FoundSegment, find_segments};
+use super::open::{OpenLog, StartMode, unborn_segment};
+use super::progress::RecoveryProgress;
+use super::rebuild_checkpoints::Stored;
+use crate::env::{Env, is_no_room};
+use crate::log::format::aborted_index::AbortedEntry;
+use crate::log::leader_epochs::Epochs;
+use crate::log::producer_state::Producers;
+use crate::log::producer_state::snapshots::SnapshotFiles;
+use crate::log::segment::active::{ActiveSegment, ActiveState};
+use crate::log::segment::index::EntryCounts;
+use crate::log::segment::{FileKind, Segment, file_name};
+use crate::log::write::interim_snapshot::Interim;
+use crate::log::write::log::{Unsynced, sync_or_drop_cache};
+use crate::storage::quarantine;
+use crate::types::Offset;
+
+/// Rebuilt files that are kept open for the sync at the end; with more they are synced on the way.
+const UNSYNCED_FILES_MAX: usize = 16;
+
+/// A sync on the way has failed, which says more than that this log cannot be opened: the disk is not to be trusted again.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(in crate::log) struct SyncFailed(pub(in crate::log) io::Error);
+
+impl SyncFailed {
+    pub(in crate::log) fn wrap(error: io::Error) -> io::Error {
+        io::Error::other(Self(error))
+    }
+}
+
+/// The state of a log that was opened.
+#[derive(Debug)]
+pub(in crate::log) struct Loaded {
+    pub(in crate::log) sealed: Vec<Arc<Segment>>,
+    pub(in crate::log) active: ActiveSegment,
+    pub(in crate::log) log_start: Offset,
+    pub(in crate::log) log_end: Offset,
+    pub(in crate::log) producers: Producers,
+    /// There is a producer snapshot at this offset.
+    pub(in crate::log) snapshot_at: Option<Offset>,
+    pub(in crate::log) interim: Interim,
+    /// The base offset of the first damaged batch that was kept.
+    pub(in crate::log) first_damaged: Option<Offset>,
+}
+
+/// One opening of one log.
+#[derive(Debug)]
+pub(in crate::log) struct Recovery<'a> {
+    pub(in crate::log) args: &'a OpenLog,
+    pub(in crate::log) env: &'a Env,
+    pub(in crate::log) directory: Arc<Path>,
+    pub(in crate::log) names: BTreeSet<String>,
+    pub(in crate::log) epochs: Epochs,
+    pub(in crate::log) snapshots: SnapshotFiles,
+    /// The state at an offset, kept from one recovered segment to the next.
+    pub(in crate::log) carried: Option<(Offset, Producers)>,
+    pub(in crate::log) unsynced: Unsynced,
+    pub(in crate::log) progress: &'a dyn RecoveryProgress,
+    pub(in crate::log) rules: DamageRules,
+    /// Of the segment behind the one that is being recovered.
+    pub(in crate::log) next_base: Option<Offset>,
+    /// The last segment whose `.log` was synced and then read from the disk.
+    pub(in crate::log) read_from_disk: Option<Offset>,
+    pub(in crate::log) first_damaged: Option<Offset>,
+}
+
+/// A segment and what lies beside it, as far as it has been gone through.
+pub(in crate::log) struct Rebuilt {
+    pub(in crate::log) active: ActiveSegment,
+    pub(in crate::log) log_end: Offset,
+    pub(in crate::log) producers: Producers,
+    pub(in crate::log) aborted: Vec<AbortedEntry>,
+}
+
+/// The last segment as it was found or made, and where it ends.
+pub(in crate::log) struct Ended {
+    pub(in crate::log) active: ActiveSegment,
+    pub(in crate::log) log_end: Offset,
+    /// Something was cut off: what follows in the log is not its continuation.
+    pub(in crate::log) was_cut: bool,
+}
+
+impl<'a> Recovery<'a> {
+    pub(in crate::log) fn new(
+        args: &'a OpenLog,
+        (directory, names): (Arc<Path>, BTreeSet<String>),
+        epochs: &Epochs,
+        evidence: Evidence,
+        progress: &'a dyn RecoveryProgress,
+    ) -> Self {
+        let snapshots = SnapshotFiles::among(&names, args);
+        Self {
+            args,
+            env: &args.env,
+            directory,
+            names,
+            epochs: epochs.clone(),
+            snapshots,
+            carried: None,
+            unsynced: Unsynced::default(),
+            progress,
+            rules: DamageRules::new(
+                &args.settings,
+                args.start,
+                evidence,
+                args.log_start,
+                args.cleaned_to,
+            ),
+            next_base: None,
+            read_from_disk: None,
+            first_damaged: None,
+        }
+    }
+
+    /// Does it all. Blocks.
+    pub(in crate::log) fn run(&mut self) -> io::Result<Loaded> {
+        self.refuse_missing_segment()?;
+        let found = find_segments(&self.env.files, &self.directory, &self.names)?;
+        let lacks_epochs = self.epochs.entries().is_empty();
+        let resumed = self.resume(&found)?;
+        let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end);
+        let (mut sealed, ended) = self.load(found, resumed)?;
+        let mut ended = ended.unwrap_or_else(|| self.empty_at(self.args.log_start));
+        self.refuse_early_end(ended.log_end)?;
+        if ended.log_end < self.args.log_start {
+            ended = self.restart_at_log_start(&std::mem::take(&mut sealed), &ended.active)?;
+        }
+        let first_base = sealed.first().map_or(ended.active.segment.base, |first| first.base);
+        let stored = Stored::of(&sealed, &ended.active);
+        if lacks_epochs {
+            self.epochs = stored.epochs()?;
+        }
+        let log_start =
+            self.log_start(&stored, self.args.log_start.max(first_base), ended.log_end)?;
+        let producers = self.producers_at(ended.log_end, &sealed, &ended.active)?;
+        let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
+        let (snapshot_at, interim) = self.sort_snapshots(bases.collect(), &ended, resumed_at)?;
+        ended.active.rest()?;
+        let Ended { active, log_end, .. } = ended;
+        let first_damaged = self.first_damaged;
+        Ok(Loaded {
+            sealed,
+            active,
+            log_start,
+            log_end,
+            producers,
+            snapshot_at,
+            interim,
+            first_damaged,
+        })
+    }
+
+    fn refuse_missing_segment(&self) -> io::Result<()> {
+        let files = self.env.files.as_ref();
+        let Some(base) = self.rules.missing_segment(files, &self.directory, &self.names)? else {
+            return Ok(());
+        };
+        let file = self.directory.join(file_name(base, FileKind::Log));
+        Err(Corruption::error(file, "this segment is missing from the middle of the log"))
+    }
+
+    /// Appending would give the offsets of the lost records to others.
+    fn refuse_early_end(&self, log_end: Offset) -> io::Result<()> {
+        if !self.rules.ends_early(log_end) {
+            return Ok(());
+        }
+        let synced_to = self.rules.synced_to();
+        let cause = format!(
+            "records are lost: the log ends at offset {log_end} and was synced up to {synced_to}"
+        );
+        Err(Corruption::error(self.directory.to_path_buf(), &cause))
+    }
+
+    /// Replaces a log that ends below its start offset by an empty one there.
+    fn restart_at_log_start(
+        &mut self,
+        sealed: &[Arc<Segment>],
+        active: &ActiveSegment,
+    ) -> io::Result<Ended> {
+        // What is known of producers ends where the lost records began: their next batches would seem to leave a gap.
+        self.snapshots.remove_all()?;
+        self.carried = None;
+        // First, so that the directory is never without a segment.
+        let mut ended = self.empty_at(self.args.log_start);
+        ended.active.log()?;
+        self.unsynced.directories.push(self.directory.to_path_buf());
+        self.drop_segments(sealed.iter().chain([&active.segment]))?;
+        Ok(ended)
+    }
+
+    /// Removes the snapshots that nobody needs. Of the others: the one at the end of the log, and those that the stop removes.
+    fn sort_snapshots(
+        &mut self,
+        mut needed: BTreeSet<Offset>,
+        Ended { active, log_end, .. }: &Ended,
+        resumed_at: Option<Offset>,
+    ) -> io::Result<(Option<Offset>, Interim)> {
+        let base = active.segment.base;
+        // Until the recovery point has moved on, the next recovery begins there too.
+        let resumed_at = resumed_at.filter(|at| (base..*log_end).contains(at));
+        needed.extend(resumed_at);
+        self.snapshots.remove_stray(&needed, *log_end)?;
+        let newest = self.snapshots.newest();
+        let (at_end, interim_at) = match active.is_dirty() {
+            // Left unfinished: nothing says that its snapshot was synced.
+            true => (None, newest.filter(|at| *at > base)),
+            false => (newest.filter(|at| at == log_end), resumed_at),
+        };
+        let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
+        Ok((at_end, Interim { offsets: Vec::from_iter(interim_at), covered_bytes }))
+    }
+
+    /// What must be synced because recovery wrote it.
+    pub(in crate::log) fn take_unsynced(&mut self) -> Unsynced {
+        std::mem::take(&mut self.unsynced)
+    }
+
+    /// The epochs of the checkpoint and those found in batches.
+    pub(in crate::log) fn into_epochs(self) -> Epochs {
+        self.epochs
+    }
+
+    /// Goes through the segments in order, up to the end of the log: the last one, or the first that had to be cut.
+    fn load(
+        &mut self,
+        found: Vec<FoundSegment>,
+        mut resumed: Option<Rebuilt>,
+    ) -> io::Result<(Vec<Arc<Segment>>, Option<Ended>)> {
+        self.tell_what_is_to_be_scanned(&found, resumed.as_ref().map_or(0, |r| r.active.position));
+        let mut sealed = Vec::new();
+        let mut rest = found.into_iter().peekable();
+        while let Some(segment) = rest.next() {
+            let next_base = rest.peek().map(|next| next.segment.base);
+            self.next_base = next_base;
+            let is_here =
+                |resumed: &mut Rebuilt| resumed.active.segment.base == segment.segment.base;
+            let ended = if let Some(resumed) = resumed.take_if(is_here) {
+                self.go_on(resumed, &segment, &sealed)?
+            } else if segment.must_be_rebuilt || self.is_dirty(next_base) {
+                if !self.is_dirty(next_base) {
+                    segment.report_unusable_indexes()?;
+                }
+                let rebuilt = self.scan_whole(&segment, &sealed)?;
+                match next_base.is_none() && self.may_stay_unfinished(&segment, &rebuilt)? {
+                    true => self.leave_unfinished(rebuilt)?,
+                    false => self.write_anew(rebuilt, segment.len)?,
+                }
+            } else if let Some(next_base) = next_base {
+                segment.trust_up_to(next_base);
+                sealed.push(segment.segment);
+                continue;
+            } else {
+                self.look_at_end(&segment, &sealed)?
+            };
+            let Some(next_base) = next_base else {
+                self.release_preallocated(&ended.active);
+                return Ok((sealed, Some(ended)));
+            };
+            if !self.continues_at(&ended, next_base)? {
+                let dropped: Vec<_> = rest.map(|dropped| dropped.segment).collect();
+                self.drop_segments(dropped.iter())?;
+                return Ok((sealed, Some(ended)));
+            }
+            sealed.push(Arc::new(ended.active.sealed()));
+            ended.active.segment.files.close();
+            self.sync_if_many_are_open()?;
+        }
+        Ok((sealed, None))
+    }
+
+    /// Without a recovery point a log may have more files to rebuild than the process may open.
+    fn sync_if_many_are_open(&mut self) -> io::Result<()> {
+        if self.unsynced.files.len() < UNSYNCED_FILES_MAX {
+            return Ok(());
+        }
+        self.sync_files()
+    }
+
+    fn sync_files(&mut self) -> io::Result<()> {
+        let mut files = self.unsynced.files.drain(..);
+        files.try_for_each(|file| sync_or_drop_cache(file.as_ref())).map_err(SyncFailed::wrap)
+    }
+
+    fn tell_what_is_to_be_scanned(&self, found: &[FoundSegment], spared_bytes: u64) {
+        let next_bases = found.iter().skip(1).map(|next| Some(next.segment.base)).chain([None]);
+        let is_scanned = |(segment, next_base): &(&FoundSegment, Option<Offset>)| {
+            segment.must_be_rebuilt || self.is_dirty(*next_base)
+        };
+        let scanned = found.iter().zip(next_bases).filter(is_scanned);
+        let (mut segments, mut bytes) = (0, 0);
+        for (segment, _) in scanned {
+            segments += 1;
+            bytes += segment.len;
+        }
+        if segments > 0 {
+            self.progress.begins(segments, bytes - spared_bytes);
+        }
+    }
+
+    /// Was the segment before `next_base` (the last one, if there is none) perhaps not whole on disk? One that ends right at the
+    /// recovery point may have been the active one at that time: then what sealed it was written later.
+    fn is_dirty(&self, next_base: Option<Offset>) -> bool {
+        match self.args.start {
+            StartMode::Clean => false,
+            StartMode::Unclean { recovery_point } => {
+                next_base.is_none_or(|next| next >= recovery_point)
+            }
+        }
+    }
+
+    /// False if the next segment is no continuation, because a crash has lost the last writes to
+    /// this one and kept later ones.
+    fn continues_at(&self, ended: &Ended, next_base: Offset) -> io::Result<bool> {
+        let log_end = ended.log_end;
+        if log_end == next_base || (log_end < next_base && !self.has_lost_its_end(ended, next_base))
+        {
+            return Ok(true);
+        }
+        if log_end < next_base && self.rules.may_be_unwritten(log_end) {
+            return Ok(false);
+        }
+        let cause =
+            format!("it ends at offset {log_end}, but the next segment begins at {next_base}");
+        Err(Corruption::error(ended.active.segment.files.path(FileKind::Log), &cause))
+    }
+
+    /// Compaction leaves gaps between segments on purpose. Its output is on disk before it replaces
+    /// anything, and lies below the recovery point or the cleaner's checkpoint. A gap below the log
+    /// start offset has lost nothing.
+    fn has_lost_its_end(&self, ended: &Ended, next_base: Offset) -> bool {
+        let StartMode::Unclean { recovery_point } = self.args.start else { return false };
+        ended.was_cut || (next_base > recovery_point && self.rules.is_unexplained_gap(next_base))
+    }
+
+    /// A killed broker leaves the space allocated that it had reserved behind the last batch.
+    fn release_preallocated(&self, active: &ActiveSegment) {
+        if self.args.start != StartMode::Clean
+            && let Err(error) = active.release_earlier_reserve()
+        {
+            let directory = self.directory.display();
+            tracing::warn!(%directory, %error, "releasing preallocated space failed; it stays allocated");
+        }
+    }
+
+    fn empty_at(&self, base: Offset) -> Ended {
+        let active = unborn_segment(self.args, &self.directory, base);
+        Ended { active, log_end: base, was_cut: false }
+    }
+
+    /// The last segment after a clean stop.
+    fn look_at_end(&mut self, found: &FoundSegment, sealed: &[Arc<Segment>]) -> io::Result<Ended> {
+        let checked = check_tail(found)?.and_then(|check| {
+            let synced_to = self.rules.synced_to();
+            if check.end < found.len {
+                Err("it does not end with a whole batch")
+            } else if synced_to > Offset::ZERO && check.log_end != synced_to {
+                Err("it does not end at the recovery point")
+            } else {
+                Ok(check)
+            }
+        });
+        let TailCheck { end, log_end, largest, last_time_entry } = match checked {
+            Ok(check) => check,
+            Err(reason) => {
+                let base = found.segment.base;
+                tracing::warn!(directory = %self.directory.display(), %base, reason, "scanning the last segment");
+                return self.rebuild(found, sealed);
+            }
+        };
+        found.trust_up_to(log_end);
+        let state = ActiveState {
+            position: end,
+            largest,
+            last_time_entry,
+            saved: found.segment.index.counts(),
+            created: true,
+            begun: self.env.clock.wall(),
+        };
+        let active = self.activate(Arc::clone(&found.segment), state);
+        Ok(Ended { active, log_end, was_cut: false })
+    }
+
+    pub(in crate::log) fn activate(
+        &self,
+        segment: Arc<Segment>,
+        state: ActiveState,
+    ) -> ActiveSegment {
+        ActiveSegment::new(segment, state, &self.args.settings, self.env.random.next_u64())
+    }
+
+    /// Scans a segment from its start and makes everything beside it anew.
+    fn rebuild(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Ended> {
+        let rebuilt = self.scan_whole(found, before)?;
+        self.write_anew(rebuilt, found.len)
+    }
+
+    fn scan_whole(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Rebuilt> {
+        let base = found.segment.base;
+        let producers = self.producers_at_base(base, before)?;
+        let segment = Arc::new(found.segment.with_entries(EntryCounts::default()));
+        let state =
+            ActiveState { created: true, ..ActiveState::empty(base, self.env.clock.wall()) };
+        let active = self.activate(segment, state);
+        let mut rebuilt = Rebuilt { active, log_end: base, producers, aborted: Vec::new() };
+        self.scan_rest(&mut rebuilt, found.len)?;
+        Ok(rebuilt)
+    }
+
+    /// Writes all that lies beside a segment that was found with `len` bytes and scanned from its start.
+    fn write_anew(&mut self, mut rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
+        // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
+        let written = if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
+            self.write_beside_in_order(&mut rebuilt)
+        } else {
+            self.write_aborted(&rebuilt)
+        };
+        match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
+            Err(error) if is_no_room(&error) => self.keep_in_memory(&mut rebuilt, &error)?,
+            written => written?,
+        }
+        Ok(self.finish(rebuilt, len))
+    }
+
+    /// Scans a segment from where `resume` has left it.
+    fn go_on(
+        &mut self,
+        mut rebuilt: Rebuilt,
+        found: &FoundSegment,
+        before: &[Arc<Segment>],
+    ) -> io::Result<Ended> {
+        let resumed_at = rebuilt.log_end;
+        self.scan_rest(&mut rebuilt, found.len)?;
+        // A lost transaction index may have had entries for what was not scanned.
+        if found.has_transaction_index || rebuilt.aborted.is_empty() {
+            let written = if found.has_transaction_index {
+                self.write_aborted(&rebuilt)
+                    .inspect(|()| rebuilt.active.segment.set_unverified(resumed_at))
+            } else {
+                rebuilt.active.segment.set_unindexed(resumed_at);
+                Ok(())
+            };
+            match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
+                // Only a scan of the whole segment gives indexes that need no file.
+                Err(error) if is_no_room(&error) => {}
+                written => return written.map(|()| self.finish(rebuilt, found.len)),
+            }
+        }
+        let len = rebuilt.active.position;
+        let whole = self.rebuild(&FoundSegment { len, ..found.clone() }, before)?;
+        Ok(Ended { was_cut: whole.was_cut || len < found.len, ..whole })
+    }
+
+    fn write_indexes_and_snapshot(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
+        self.unsynced.files.extend(rebuilt.active.finish()?);
+        self.snapshots.write(rebuilt.log_end, &rebuilt.producers, &mut self.unsynced)
+    }
+
+    /// Ends the recovery of a scanned segment, which was found with `len` bytes.
+    fn finish(&mut self, rebuilt: Rebuilt, len: u64) -> Ended {
+        let Rebuilt { active, log_end, producers, .. } = rebuilt;
+        self.unsynced.directories.push(self.directory.to_path_buf());
+        self.carried = Some((log_end, producers));
+        self.progress.segment_done();
+        Ended { was_cut: active.position < len, active, log_end }
+    }
+
+    /// Time and transaction index of a segment that the next recovery may trust. Until both are on disk it has no offset index, which
+    /// has it rebuilt, by Kafka too; an offset index that is half made only slows readers down.
+    fn write_beside_in_order(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
+        self.env
+            .files
+            .remove_if_there(&rebuilt.active.segment.files.path(FileKind::OffsetIndex))?;
+        self.env.files.sync_dir(&self.directory).map_err(SyncFailed::wrap)?;
+        self.write_aborted(rebuilt)?;
+        self.unsynced.files.push(rebuilt.active.finish_times()?);
+        self.sync_files()
+    }
+
+    fn write_aborted(&mut self, rebuilt: &Rebuilt) -> io::Result<()> {
+        let Rebuilt { active: ActiveSegment { segment, .. }, producers, aborted, .. } = rebuilt;
+        let files = &segment.files;
+        if aborted.is_empty() && !producers.have_seen_markers() {
+            self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
+        } else {
+            // Never emptied first: after a crash right here, the entries below the recovery point are trusted.
+            let file = files.open_or_create(FileKind::TransactionIndex)?;
+            let entries: Vec<u8> = aborted.iter().flat_map(AbortedEntry::encode).collect();
+            file.write_all_at(&entries, 0)?;
+            file.set_len(entries.len() as u64)?;
+            self.unsynced.files.push(file);
+            segment.set_aborted(aborted);
+        }
+        Ok(())
+    }
+
+    /// Moves the batches of these segments out of the log and removes their indexes. The newest
+    /// goes first, and its `.log` last, so that a crash leaves nothing that looks like a lost segment.
+    fn drop_segments<'s>(
+        &mut self,
+        dropped: impl DoubleEndedIterator<Item = &'s Arc<Segment>>,
+    ) -> io::Result<()> {
+        for segment in dropped.rev() {
+            tracing::warn!(directory = %self.directory.display(), base = %segment.base, "the segment is dropped");
+            for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
+                self.env.files.remove_if_there(&segment.files.path(kind))?;
+            }
+            quarantine::move_away(self.env.files.as_ref(), &segment.files.path(FileKind::Log))?;
+            segment.files.close();
+            self.unsynced.directories.push(self.directory.to_path_buf());
+        }
+        Ok(())
+    }
+}

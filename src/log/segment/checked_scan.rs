@@ -1,0 +1,174 @@
+//! A scan of batch headers that notices damage to the fields that no checksum covers: base offset,
+//! length and magic.
+//!
+//! A batch is sound if it fits between its neighbours. Only where it does not is its checksum
+//! computed, which tells whether it or its successor is to blame. In a compacted log a base offset
+//! that has moved within a gap cannot be noticed.
+
+use std::io;
+use std::ops::Range;
+
+use super::access::Access;
+use super::header_scan::{BatchStart, StartScan};
+use crate::env::File;
+use crate::log::codec::batch::MAGIC_V2;
+use crate::types::Offset;
+
+/// Bytes read at a time for a checksum: a damaged length must not decide what is allocated.
+const CHECKSUM_READ_BYTES: usize = 64 << 10;
+
+/// A stored batch that cannot be served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("corrupt batch at position {position}, where offset {expected} is expected: {cause}")]
+pub(in crate::log) struct CorruptBatch {
+    pub(in crate::log) position: u64,
+    /// The offset after the last sound batch.
+    pub(in crate::log) expected: Offset,
+    cause: &'static str,
+}
+
+impl From<CorruptBatch> for io::Error {
+    fn from(corrupt: CorruptBatch) -> Self {
+        Self::new(io::ErrorKind::InvalidData, corrupt)
+    }
+}
+
+/// True if a read failed because it met a corrupt batch, which has then been logged.
+pub(crate) fn is_corrupt_batch(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<CorruptBatch>())
+}
+
+/// Whether offsets may be missing between two batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) enum Gaps {
+    /// The log is compacted, or nothing is known about it.
+    Expected,
+    /// Only an earlier cleanup policy explains one.
+    Unusual,
+}
+
+/// The batches of a segment in order. Continues after a corrupt one if its end is known.
+#[derive(Debug)]
+pub(in crate::log) struct CheckedScan {
+    scan: StartScan,
+    /// The offsets that the remaining batches may have.
+    remaining: Range<Offset>,
+    gaps: Gaps,
+    is_at_end: bool,
+}
+
+impl CheckedScan {
+    /// `scan` stands at the start of a segment that holds `offsets`, or at a confirmed index entry.
+    pub(in crate::log) fn new(
+        mut scan: StartScan,
+        mut offsets: Range<Offset>,
+        gaps: Gaps,
+    ) -> io::Result<Self> {
+        if scan.position() > 0
+            && let Some(first) = scan.peek()?
+        {
+            offsets.start = offsets.start.max(first.base_offset);
+        }
+        Ok(Self { scan, remaining: offsets, gaps, is_at_end: false })
+    }
+
+    /// The underlying scan.
+    pub(in crate::log) fn inner(&mut self) -> &mut StartScan {
+        &mut self.scan
+    }
+
+    /// The next batch, or why it is corrupt; `None` at the end.
+    pub(in crate::log) fn next(&mut self) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+        // Bytes after the last offset of a segment, such as preallocated zeros, hide nothing.
+        if self.is_at_end || self.remaining.is_empty() || self.scan.is_at_end() {
+            return Ok(None);
+        }
+        let (position, expected) = (self.scan.position(), self.remaining.start);
+        let corrupt = |cause| Ok(Some(Err(CorruptBatch { position, expected, cause })));
+        let Some(batch) = self.scan.next()? else {
+            self.is_at_end = true;
+            return corrupt("its length or magic is invalid");
+        };
+        let following = self.scan.peek()?;
+        if !self.fits(&batch, following.as_ref()) {
+            if !self.has_valid_checksum(&batch)? {
+                self.is_at_end = following.is_none_or(|next| !self.is_within(&next));
+                return corrupt("its length or its content is damaged");
+            }
+            let overlaps = following.is_some_and(|next| next.base_offset <= batch.last_offset);
+            if !self.is_within(&batch) || (overlaps && batch.base_offset != expected) {
+                return corrupt("its base offset is out of order");
+            }
+        }
+        self.remaining.start = batch.last_offset.plus(1);
+        Ok(Some(Ok(batch)))
+    }
+
+    /// The first batch whose last offset is at or above `offset`, unless a corrupt one may hold it.
+    pub(in crate::log) fn find(
+        &mut self,
+        offset: Offset,
+    ) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+        let mut corrupt = None;
+        while let Some(next) = self.next()? {
+            match next {
+                Ok(batch) if batch.last_offset < offset => corrupt = None,
+                Ok(batch) if corrupt.is_none() || batch.base_offset <= offset => {
+                    return Ok(Some(Ok(batch)));
+                }
+                Ok(_) => break,
+                Err(found) => corrupt = corrupt.or(Some(found)),
+            }
+        }
+        Ok(corrupt.map(Err))
+    }
+
+    fn is_within(&self, batch: &BatchStart) -> bool {
+        (self.remaining.start..=batch.last_offset).contains(&batch.base_offset)
+            && batch.last_offset < self.remaining.end
+    }
+
+    /// True if the headers alone show that `batch` is where it belongs and ends where it says.
+    fn fits(&self, batch: &BatchStart, following: Option<&BatchStart>) -> bool {
+        let next_offset = match following {
+            Some(next) => next.base_offset,
+            None if self.scan.is_at_end() => self.remaining.end,
+            None => return false,
+        };
+        // The offset field of a compressed message of magic 0 or 1 is its last offset.
+        let may_skip = self.gaps == Gaps::Expected || batch.header.is_none();
+        self.is_within(batch)
+            && next_offset > batch.last_offset
+            && (may_skip || next_offset == batch.last_offset.plus(1))
+    }
+
+    fn has_valid_checksum(&self, batch: &BatchStart) -> io::Result<bool> {
+        match self.scan.access() {
+            Access::Blocking => has_valid_checksum(self.scan.file().as_ref(), batch),
+            Access::Cached => Err(io::ErrorKind::WouldBlock.into()),
+        }
+    }
+}
+
+/// Reads a batch piece by piece and compares its checksum. Blocks.
+pub(in crate::log) fn has_valid_checksum(file: &dyn File, batch: &BatchStart) -> io::Result<bool> {
+    let is_v2 = batch.header.is_some_and(|header| header.magic == MAGIC_V2);
+    // In both formats the checksum covers everything after its own field.
+    let mut position = batch.position + if is_v2 { 17 } else { 12 };
+    let mut stored = [0; 4];
+    position += file.read_at(&mut stored, position)? as u64;
+    let mut buffer = vec![0; CHECKSUM_READ_BYTES.min(batch.size as usize)];
+    let (mut castagnoli, mut legacy) = (0, crc32fast::Hasher::new());
+    while position < batch.end() {
+        let len = buffer.len().min((batch.end() - position) as usize);
+        if file.read_at(&mut buffer[..len], position)? < len {
+            return Ok(false);
+        }
+        match is_v2 {
+            true => castagnoli = crc32c::crc32c_append(castagnoli, &buffer[..len]),
+            false => legacy.update(&buffer[..len]),
+        }
+        position += len as u64;
+    }
+    Ok(u32::from_be_bytes(stored) == if is_v2 { castagnoli } else { legacy.finalize() })
+}

@@ -1,0 +1,221 @@
+//! Where batches begin in a segment file, without reading their records.
+
+use std::io;
+use std::sync::Arc;
+
+use super::access::Access;
+use crate::env::File;
+use crate::log::codec::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
+use crate::log::codec::marker::read_marker;
+use crate::log::codec::scan::{Framing, MAGIC_END, frame};
+use crate::log::producer_state::EndMarker;
+use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+/// No marker of a transaction takes more; Kafka's have 78 bytes. A damaged length must not have a whole segment read at once.
+const MARKER_BYTES_MAX: u64 = 4 * 1024;
+
+/// First read of a scan; mostly it ends there.
+const BLOCK_BYTES_MIN: usize = 4 << 10;
+/// Reads of a scan that goes on.
+const BLOCK_BYTES_MAX: usize = 64 << 10;
+
+/// A read after a large batch, where little more than the next header is wanted.
+const HEADER_READ_BYTES: usize = 128;
+
+/// What the first bytes of a stored batch say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) struct BatchStart {
+    /// Where it begins in its file, or in the bytes it was parsed from.
+    pub(in crate::log) position: u64,
+    /// Bytes of the whole batch.
+    pub(in crate::log) size: u64,
+    /// Of a compressed wrapper of magic 0 and 1 the *last* offset; the first is known only inside.
+    pub(in crate::log) base_offset: Offset,
+    pub(in crate::log) last_offset: Offset,
+    /// −1 for magic 0.
+    pub(in crate::log) max_timestamp: Timestamp,
+    /// −1 before magic 2.
+    pub(in crate::log) leader_epoch: LeaderEpoch,
+    /// Only magic 2 has one.
+    pub(in crate::log) header: Option<BatchHeader>,
+}
+
+impl BatchStart {
+    /// Where the next batch begins.
+    pub(in crate::log) fn end(&self) -> u64 {
+        self.position + self.size
+    }
+
+    /// All of the batch, from the file that it was found in. Blocks.
+    pub(in crate::log) fn read_batch(&self, file: &dyn File) -> io::Result<Vec<u8>> {
+        let mut batch = vec![0; usize::try_from(self.size).map_err(io::Error::other)?];
+        file.read_at(&mut batch, self.position)?;
+        Ok(batch)
+    }
+
+    /// The marker that it is, if it is one, from the file that it was found in. Blocks.
+    pub(in crate::log) fn read_marker(&self, file: &dyn File) -> io::Result<Option<EndMarker>> {
+        match &self.header {
+            Some(header) if header.is_control() && self.size <= MARKER_BYTES_MAX => {
+                Ok(read_marker(header, &self.read_batch(file)?))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Reads the start of the batch that begins with `bytes`, which need not be all of it: [`HEADER_LEN`] bytes are
+    /// enough. `None` if no batch can begin like this, or too few bytes are there.
+    pub(in crate::log) fn parse(bytes: &[u8], position: u64) -> Option<Self> {
+        let size = match frame(bytes) {
+            Framing::Whole(size) => size,
+            Framing::Partial(size) if size > MAGIC_END + 1 => size,
+            Framing::Partial(_) | Framing::Corrupt(_) => return None,
+        };
+        let size = size as u64;
+        if bytes[16] as i8 == MAGIC_V2 {
+            let header = BatchHeader::parse(bytes)?;
+            return Some(Self {
+                position,
+                size,
+                base_offset: header.base_offset,
+                last_offset: header.last_offset(),
+                max_timestamp: header.max_timestamp,
+                leader_epoch: header.partition_leader_epoch,
+                header: Some(header),
+            });
+        }
+        let offset = Offset::new(i64_at(bytes, 0)?);
+        let max_timestamp = if bytes[16] == 0 { -1 } else { i64_at(bytes, 18)? };
+        Some(Self {
+            position,
+            size,
+            base_offset: offset,
+            last_offset: offset,
+            max_timestamp: Timestamp::new(max_timestamp),
+            leader_epoch: LeaderEpoch::NONE,
+            header: None,
+        })
+    }
+}
+
+fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
+    bytes.get(at..)?.first_chunk().map(|raw| i64::from_be_bytes(*raw))
+}
+
+/// Starts of batches in a part of a file, in order. Ends at the first that is not whole or cannot be one.
+#[derive(Debug)]
+pub(in crate::log) struct StartScan {
+    file: Arc<dyn File>,
+    access: Access,
+    position: u64,
+    end: u64,
+    block: Vec<u8>,
+    block_position: u64,
+    block_len: usize,
+    block_len_max: usize,
+    skips_large_batches: bool,
+}
+
+impl StartScan {
+    /// From `position`, where a batch must begin, to `end`.
+    pub(in crate::log) fn new(file: Arc<dyn File>, position: u64, end: u64) -> Self {
+        Self::with_access(Access::Blocking, file, position, end)
+    }
+
+    /// As [`StartScan::new`], asking the file as `access` says.
+    pub(in crate::log) fn with_access(
+        access: Access,
+        file: Arc<dyn File>,
+        position: u64,
+        end: u64,
+    ) -> Self {
+        let (block_len, block_len_max) = (BLOCK_BYTES_MIN, BLOCK_BYTES_MAX);
+        Self {
+            file,
+            access,
+            position,
+            end,
+            block: Vec::new(),
+            block_position: 0,
+            block_len,
+            block_len_max,
+            skips_large_batches: false,
+        }
+    }
+
+    /// As [`StartScan::new`], of what is likely in the page cache: small reads, which step over most of a large batch.
+    pub(in crate::log) fn of_cached(file: Arc<dyn File>, position: u64, end: u64) -> Self {
+        Self { block_len_max: BLOCK_BYTES_MIN, ..Self::new(file, position, end) }
+    }
+
+    /// What is scanned.
+    pub(in crate::log) fn file(&self) -> &Arc<dyn File> {
+        &self.file
+    }
+
+    /// Where the next batch begins, or would begin.
+    pub(in crate::log) fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// How the file is read.
+    pub(in crate::log) fn access(&self) -> Access {
+        self.access
+    }
+
+    /// True if no bytes are left.
+    pub(in crate::log) fn is_at_end(&self) -> bool {
+        self.position >= self.end
+    }
+
+    /// Goes back to a batch that was passed.
+    pub(in crate::log) fn rewind(&mut self, position: u64) {
+        self.position = position;
+    }
+
+    /// From now on reads only the header after a large batch. For bytes in the page cache.
+    pub(in crate::log) fn skip_large_batches(&mut self) {
+        self.skips_large_batches = true;
+    }
+
+    /// The next start.
+    pub(in crate::log) fn next(&mut self) -> io::Result<Option<BatchStart>> {
+        let start = self.peek()?;
+        if let Some(start) = &start {
+            self.position = start.end();
+            if self.skips_large_batches && start.size >= BLOCK_BYTES_MIN as u64 {
+                self.block_len = HEADER_READ_BYTES;
+            }
+        }
+        Ok(start)
+    }
+
+    /// The next start, without passing it.
+    pub(in crate::log) fn peek(&mut self) -> io::Result<Option<BatchStart>> {
+        if self.is_at_end() {
+            return Ok(None);
+        }
+        if !self.holds((HEADER_LEN as u64).min(self.end - self.position) as usize) {
+            self.read_block()?;
+        }
+        let from = (self.position - self.block_position) as usize;
+        let start =
+            self.block.get(from..).and_then(|bytes| BatchStart::parse(bytes, self.position));
+        Ok(start.filter(|start| start.end() <= self.end))
+    }
+
+    fn holds(&self, wanted: usize) -> bool {
+        let block_end = self.block_position + self.block.len() as u64;
+        self.position >= self.block_position && self.position + wanted as u64 <= block_end
+    }
+
+    fn read_block(&mut self) -> io::Result<()> {
+        let left = usize::try_from(self.end.saturating_sub(self.position)).unwrap_or(usize::MAX);
+        self.block.resize(self.block_len.min(left), 0);
+        let read = self.access.read(self.file.as_ref(), &mut self.block, self.position)?;
+        self.block.truncate(read);
+        self.block_position = self.position;
+        self.block_len = (self.block_len * 2).min(self.block_len_max);
+        Ok(())
+    }
+}

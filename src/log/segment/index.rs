@@ -1,0 +1,223 @@
+//! The sparse indexes of one segment: offset to file position, and time to offset.
+//!
+//! Entries lie on disk, those that were there when the segment was opened, followed by entries in memory, those added
+//! since. The appender adds (one thread at a time), readers search at any time. A sealed segment has none in memory,
+//! and the active one gets a new index whenever it has many there.
+
+use std::io;
+use std::sync::Arc;
+
+use super::access::Access;
+use super::append_only_vec::AppendOnlyWords;
+use crate::env::File;
+use crate::log::format::offset_index;
+use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
+use crate::log::format::time_index;
+use crate::log::format::time_index::{TimeEntry, TimeIndex};
+use crate::types::{Offset, Timestamp};
+
+/// How many entries of each kind there are, or were.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::log) struct EntryCounts {
+    pub(in crate::log) offsets: usize,
+    pub(in crate::log) times: usize,
+}
+
+/// Both indexes of a segment.
+#[derive(Debug)]
+pub(in crate::log) struct SegmentIndex {
+    base: Offset,
+    on_disk: EntryCounts,
+    /// Offset relative to the base in the upper half of a word, position in the lower.
+    offsets: AppendOnlyWords,
+    /// Two words an entry.
+    times: AppendOnlyWords,
+}
+
+impl SegmentIndex {
+    /// An index whose entries so far are on disk.
+    pub(in crate::log) fn new(base: Offset, on_disk: EntryCounts) -> Self {
+        let (offsets, times) = Default::default();
+        Self { base, on_disk, offsets, times }
+    }
+
+    /// All entries.
+    pub(in crate::log) fn counts(&self) -> EntryCounts {
+        EntryCounts {
+            offsets: self.on_disk.offsets + self.offsets.len(),
+            times: self.on_disk.times + self.times.len() / 2,
+        }
+    }
+
+    /// Offset entries in memory; there are no more time entries, but for closing ones.
+    pub(in crate::log) fn len_in_memory(&self) -> usize {
+        self.offsets.len()
+    }
+
+    pub(in crate::log) fn push_offset(&self, entry: OffsetEntry) {
+        self.offsets.push([self.relative(entry.offset) << 32 | u64::from(entry.position)]);
+    }
+
+    pub(in crate::log) fn push_time(&self, entry: TimeEntry) {
+        self.times.push([entry.timestamp.get().cast_unsigned(), self.relative(entry.offset)]);
+    }
+
+    /// The last entry at or below `offset` among those in memory.
+    pub(in crate::log) fn offset_floor_in_memory(&self, offset: Offset) -> Option<OffsetEntry> {
+        let at_or_below = |at| Ok(self.offset_in_memory(at).offset <= offset);
+        let after = partition_point(self.offsets.len(), at_or_below).ok()?;
+        after.checked_sub(1).map(|at| self.offset_in_memory(at))
+    }
+
+    /// The last entry at or below `offset`, in a segment of `len` bytes. `file` opens the `.index`,
+    /// if it must be asked. An entry that cannot be right is an error of kind `InvalidData`.
+    pub(in crate::log) fn offset_floor(
+        &self,
+        offset: Offset,
+        len: u64,
+        access: Access,
+        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
+    ) -> io::Result<Option<OffsetEntry>> {
+        let in_memory = self.offset_floor_in_memory(offset);
+        if in_memory.is_some() || self.on_disk.offsets == 0 {
+            return Ok(in_memory);
+        }
+        let file = file()?;
+        let read = |at| {
+            let entry = read_offset_entry(file.as_ref(), access, self.base, at)?;
+            let is_inside = entry.offset >= self.base && (1..len).contains(&entry.position.into());
+            if is_inside { Ok(entry) } else { Err(io::Error::from(io::ErrorKind::InvalidData)) }
+        };
+        let after = partition_point(self.on_disk.offsets, |at| Ok(read(at)?.offset <= offset))?;
+        after.checked_sub(1).map(read).transpose()
+    }
+
+    /// The first entry at or behind `position`. `file` opens the `.index`, if it must be asked.
+    /// Blocks.
+    pub(in crate::log) fn offset_ceiling(
+        &self,
+        position: u64,
+        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
+    ) -> io::Result<Option<OffsetEntry>> {
+        let in_front = |entry: OffsetEntry| u64::from(entry.position) < position;
+        let in_memory = self.offsets.len();
+        let at = partition_point(in_memory, |at| Ok(in_front(self.offset_in_memory(at))))?;
+        let ceiling_in_memory = (at < in_memory).then(|| self.offset_in_memory(at));
+        if at > 0 || self.on_disk.offsets == 0 {
+            return Ok(ceiling_in_memory);
+        }
+        let file = file()?;
+        let read = |at| read_offset_entry(file.as_ref(), Access::Blocking, self.base, at);
+        let on_disk = partition_point(self.on_disk.offsets, |at| Ok(in_front(read(at)?)))?;
+        if on_disk < self.on_disk.offsets { read(on_disk).map(Some) } else { Ok(ceiling_in_memory) }
+    }
+
+    /// The last two entries at or below `timestamp`, or as many as there are, oldest first. `file`
+    /// opens the `.timeindex`, if it must be asked. Blocks.
+    pub(in crate::log) fn time_floors(
+        &self,
+        timestamp: Timestamp,
+        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
+    ) -> io::Result<Vec<TimeEntry>> {
+        let file = (self.on_disk.times > 0).then(file).transpose()?;
+        let entry = |at: usize| match &file {
+            Some(file) if at < self.on_disk.times => read_time_entry(file.as_ref(), self.base, at),
+            _ => Ok(self.time_in_memory(at - self.on_disk.times)),
+        };
+        let after =
+            partition_point(self.counts().times, |at| Ok(entry(at)?.timestamp <= timestamp))?;
+        (after.saturating_sub(2)..after).map(entry).collect()
+    }
+
+    /// True if `entry` was added since the segment was opened.
+    pub(in crate::log) fn has_time_in_memory(&self, entry: TimeEntry) -> bool {
+        (0..self.times.len() / 2).rev().any(|at| self.time_in_memory(at) == entry)
+    }
+
+    /// Offset entries from number `from` on, as they go into the `.index` at `from` × 8.
+    ///
+    /// # Panics
+    /// If entry `from` is not in memory.
+    pub(in crate::log) fn encode_offsets_from(&self, from: usize) -> Vec<u8> {
+        let first = from - self.on_disk.offsets;
+        let entries = (first..self.offsets.len()).map(|at| self.offset_in_memory(at));
+        entries.flat_map(|entry| entry.encode(self.base)).collect()
+    }
+
+    /// Time entries from number `from` on, as they go into the `.timeindex` at `from` × 12.
+    ///
+    /// # Panics
+    /// If entry `from` is not in memory.
+    pub(in crate::log) fn encode_times_from(&self, from: usize) -> Vec<u8> {
+        let first = from - self.on_disk.times;
+        let entries = (first..self.times.len() / 2).map(|at| self.time_in_memory(at));
+        entries.flat_map(|entry| entry.encode(self.base)).collect()
+    }
+
+    fn offset_in_memory(&self, at: usize) -> OffsetEntry {
+        let word = self.offsets.get(at);
+        OffsetEntry { offset: self.base.plus((word >> 32) as i64), position: word as u32 }
+    }
+
+    fn time_in_memory(&self, at: usize) -> TimeEntry {
+        TimeEntry {
+            timestamp: Timestamp::new(self.times.get(2 * at).cast_signed()),
+            offset: self.base.plus(self.times.get(2 * at + 1).cast_signed()),
+        }
+    }
+
+    /// Segments are rolled before an offset lies further than 2³¹−1 from their base.
+    fn relative(&self, offset: Offset) -> u64 {
+        let relative = offset.get() - self.base.get();
+        debug_assert!((0..=i64::from(i32::MAX)).contains(&relative));
+        relative.cast_unsigned()
+    }
+}
+
+/// Reads entry number `at` of an `.index`.
+pub(in crate::log) fn read_offset_entry(
+    file: &dyn File,
+    access: Access,
+    base: Offset,
+    at: usize,
+) -> io::Result<OffsetEntry> {
+    let entry: [u8; offset_index::ENTRY_LEN] = read_entry(file, access, at)?;
+    OffsetIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+/// Reads entry number `at` of a `.timeindex`.
+pub(in crate::log) fn read_time_entry(
+    file: &dyn File,
+    base: Offset,
+    at: usize,
+) -> io::Result<TimeEntry> {
+    let entry: [u8; time_index::ENTRY_LEN] = read_entry(file, Access::Blocking, at)?;
+    TimeIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
+fn read_entry<const LEN: usize>(
+    file: &dyn File,
+    access: Access,
+    at: usize,
+) -> io::Result<[u8; LEN]> {
+    let mut entry = [0; LEN];
+    let read = access.read(file, &mut entry, (at * LEN) as u64)?;
+    if read == LEN { Ok(entry) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
+
+/// The first of `0..len` for which `holds` is false; `holds` must be true up to some point and false from there on.
+pub(in crate::log) fn partition_point(
+    len: usize,
+    holds: impl Fn(usize) -> io::Result<bool>,
+) -> io::Result<usize> {
+    let (mut low, mut high) = (0, len);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if holds(middle)? {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Ok(low)
+}

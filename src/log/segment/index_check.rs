@@ -1,0 +1,293 @@
+//! Entries of the offset and time index are hints: each is confirmed by the batch that it names
+//! before anything relies on it.
+//!
+//! When one is wrong, the reader that met it scans the segment's batch headers. A coarse index in
+//! memory then serves the segment for as long as the log is open, and the appender rewrites the
+//! files (`index_rebuild`). If the scan finds that the log is what is damaged, the files stay.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use super::access::Access;
+use super::findings::is_damage;
+use super::header_scan::StartScan;
+use super::index::read_time_entry;
+use super::index_rebuild::ScannedIndex;
+use super::{FileKind, LargestTimestamp, Segment, first_reaching};
+use crate::env::File;
+use crate::log::format::offset_index::OffsetEntry;
+use crate::log::format::time_index::TimeEntry;
+use crate::log::read::txn_index_rebuild::Stretch;
+use crate::types::{Offset, Timestamp};
+
+/// Most entries of each kind in the index that stands in for damaged files: 32 KiB of memory.
+const COARSE_ENTRIES_MAX: u64 = 1024;
+/// Least bytes of log between two of them.
+const COARSE_INTERVAL_BYTES_MIN: u64 = 4096;
+/// An active segment is scanned again once it has grown by a sixteenth, and by at least this.
+const RESCAN_BYTES_MIN: u64 = 1 << 20;
+
+/// What has been verified of a segment's batches and of its offset and time index.
+#[derive(Debug, Default)]
+pub(in crate::log) struct IndexChecks {
+    pub(in crate::log) preexisting: OnceLock<Preexisting>,
+    /// Bytes at the start of the segment that were neither written nor scanned in this run.
+    pub(in crate::log) unscanned_len: OnceLock<u64>,
+    /// Positions among those whose batch headers a reader has checked.
+    pub(in crate::log) sound_batches: Stretch<u64>,
+    /// Of the preexisting part, from the batches.
+    verified_largest: OnceLock<LargestTimestamp>,
+    /// Locked during the scan, so that many readers scan once.
+    scanned: Mutex<Option<Arc<ScannedIndex>>>,
+    /// The files must not be used any more: they are wrong, or replaced by others.
+    is_damaged: AtomicBool,
+    /// The appender has yet to rewrite them.
+    pub(in crate::log) is_unsaved: AtomicBool,
+}
+
+/// The part of a segment that was on disk when the log was opened, and was not scanned then.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct Preexisting {
+    pub(in crate::log) len: u64,
+    /// Above all its offsets.
+    pub(in crate::log) end: Offset,
+    pub(in crate::log) time_entries: usize,
+}
+
+impl Segment {
+    /// True once the offset or time index was found not to match the log.
+    pub(in crate::log) fn has_damaged_index(&self) -> bool {
+        self.checks.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// A scan of `log` up to `len`, from a batch at or before the one that holds `offset`.
+    pub(in crate::log) fn scan_by_index(
+        &self,
+        log: Arc<dyn File>,
+        (offset, len): (Offset, u64),
+        access: Access,
+        open_index: impl FnOnce() -> io::Result<Arc<dyn File>>,
+    ) -> io::Result<StartScan> {
+        let hint = match self.has_damaged_index() {
+            true => self.index.offset_floor_in_memory(offset).map(Some),
+            false => unless_damaged(self.index.offset_floor(offset, len, access, open_index))?,
+        };
+        if let Some(hint) = hint {
+            let position = hint.map_or(0, |entry| u64::from(entry.position));
+            let mut scan = StartScan::with_access(access, Arc::clone(&log), position, len);
+            if hint.map_or(Ok(true), |entry| confirms(&mut scan, entry))? {
+                return Ok(scan);
+            }
+        }
+        let scanned = self.distrust(FileKind::OffsetIndex, len, access)?;
+        Ok(StartScan::with_access(access, log, scanned.position_floor(offset), len))
+    }
+
+    /// An offset above all in the batches before `position`; `None` if no entry tells. Blocks.
+    pub(in crate::log) fn offset_above(
+        &self,
+        position: u64,
+        len: u64,
+    ) -> io::Result<Option<Offset>> {
+        if !self.has_damaged_index() {
+            let open_index = || self.files.open(FileKind::OffsetIndex);
+            match unless_damaged(self.index.offset_ceiling(position, open_index))? {
+                Some(None) => return Ok(None),
+                Some(Some(entry)) if self.confirms_ceiling(entry, position, len)? => {
+                    return Ok(Some(entry.offset));
+                }
+                Some(Some(_)) | None => {}
+            }
+        }
+        Ok(self.distrust(FileKind::OffsetIndex, len, Access::Blocking)?.offset_ceiling(position))
+    }
+
+    fn confirms_ceiling(&self, entry: OffsetEntry, at_least: u64, len: u64) -> io::Result<bool> {
+        let position = u64::from(entry.position);
+        let log = self.open_log(Access::Blocking)?;
+        // The appender adds entries in memory for batches that an older view does not have.
+        if position >= len {
+            return Ok(self.index.offset_floor_in_memory(entry.offset) == Some(entry));
+        }
+        Ok(position >= at_least && confirms(&mut StartScan::new(log, position, len), entry)?)
+    }
+
+    /// An offset before whose batch no record is as new as `time`. Blocks.
+    pub(in crate::log) fn time_floor(&self, time: Timestamp, len: u64) -> io::Result<Offset> {
+        if !self.has_damaged_index() {
+            let open_index = || self.files.open_once(FileKind::TimeIndex);
+            if let Some(floors) = unless_damaged(self.index.time_floors(time, open_index))? {
+                // Equal timestamps can make one wrong entry look right, so the search starts at
+                // the entry before it.
+                let rise =
+                    floors.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
+                if rise && self.confirms_times(&floors, len)? {
+                    return Ok(if let [before, _] = floors[..] {
+                        before.offset
+                    } else {
+                        self.base
+                    });
+                }
+            }
+        }
+        let scanned = self.distrust(FileKind::TimeIndex, len, Access::Blocking)?;
+        Ok(scanned.time_floor(time).unwrap_or(self.base))
+    }
+
+    fn confirms_times(&self, entries: &[TimeEntry], len: u64) -> io::Result<bool> {
+        for entry in entries {
+            let batch = self.find(entry.offset, len, Access::Blocking)?;
+            let is_beyond_view = batch.is_none() && self.index.has_time_in_memory(*entry);
+            if !is_beyond_view && batch.is_none_or(|batch| batch.max_timestamp != entry.timestamp) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The largest timestamp by the last of `entries` in the time index, for `len` bytes of log.
+    /// Reads O(1) unless the entry is wrong. Too low if the index has lost whole entries. Blocks.
+    pub(in crate::log) fn indexed_largest(
+        &self,
+        entries: usize,
+        len: u64,
+    ) -> io::Result<LargestTimestamp> {
+        match self.confirm_last_time(entries, len)? {
+            Some((largest, _)) => Ok(largest),
+            None => self.scanned_largest(len),
+        }
+    }
+
+    /// True if the last time entry is right and names `largest`, as after a clean stop. Blocks.
+    pub(in crate::log) fn ends_with_largest(
+        &self,
+        largest: Timestamp,
+        len: u64,
+    ) -> io::Result<bool> {
+        let last = self.confirm_last_time(self.index.counts().times, len)?;
+        Ok(last.is_some_and(|(last, _)| last.timestamp == largest) && !self.has_damaged_index())
+    }
+
+    /// `assumed`, or a larger timestamp that the time index had lost. The first call reads the
+    /// headers after the last entry: a few, unless timestamps do not rise. Blocks.
+    pub(in crate::log) fn verified_largest(
+        &self,
+        assumed: LargestTimestamp,
+    ) -> io::Result<LargestTimestamp> {
+        let Some(preexisting) = self.checks.preexisting.get() else { return Ok(assumed) };
+        let verified = match self.checks.verified_largest.get() {
+            Some(known) => *known,
+            None => {
+                let verified = self.verify_largest(preexisting)?;
+                *self.checks.verified_largest.get_or_init(|| verified)
+            }
+        };
+        Ok(if verified.timestamp >= assumed.timestamp { verified } else { assumed })
+    }
+
+    fn verify_largest(&self, found: &Preexisting) -> io::Result<LargestTimestamp> {
+        let Some((largest, mut rest)) = self.confirm_last_time(found.time_entries, found.len)?
+        else {
+            return self.scanned_largest(found.len);
+        };
+        while let Some(batch) = rest.next()? {
+            if batch.max_timestamp > largest.timestamp {
+                return self.scanned_largest(found.len);
+            }
+        }
+        Ok(largest)
+    }
+
+    /// The last time entry and a scan of the batches after it; `None` if the entry is wrong.
+    fn confirm_last_time(
+        &self,
+        entries: usize,
+        len: u64,
+    ) -> io::Result<Option<(LargestTimestamp, StartScan)>> {
+        let Some(last) = self.last_time_entry(entries)? else { return Ok(None) };
+        let largest = LargestTimestamp::by_entry(last, self.base);
+        let mut scan = self.scan_once(largest.offset, len)?;
+        let is_confirmed = match first_reaching(&mut scan, largest.offset)? {
+            Some(batch) => batch.max_timestamp.max(Timestamp::NONE) == largest.timestamp,
+            None => len == 0 && last.is_none(),
+        };
+        Ok(is_confirmed.then_some((largest, scan)))
+    }
+
+    /// The outer `None` if the file cannot be used.
+    fn last_time_entry(&self, entries: usize) -> io::Result<Option<Option<TimeEntry>>> {
+        if self.has_damaged_index() {
+            return Ok(None);
+        }
+        let read = |at| {
+            read_time_entry(self.files.open_once(FileKind::TimeIndex)?.as_ref(), self.base, at)
+        };
+        unless_damaged(entries.checked_sub(1).map(read).transpose())
+    }
+
+    fn scanned_largest(&self, len: u64) -> io::Result<LargestTimestamp> {
+        let scanned = self.distrust(FileKind::TimeIndex, len, Access::Blocking)?;
+        if scanned.is_whole {
+            return Ok(scanned.largest);
+        }
+        // Retention must not take the batches that the scan did not reach for old ones.
+        let entries = self.checks.preexisting.get().map_or(0, |found| found.time_entries);
+        let indexed =
+            LargestTimestamp::by_entry(self.last_time_entry(entries)?.flatten(), self.base);
+        Ok(if indexed.timestamp > scanned.largest.timestamp { indexed } else { scanned.largest })
+    }
+
+    /// An entry of the `kind` index does not match the log: the index to use in its place.
+    pub(in crate::log) fn distrust(
+        &self,
+        kind: FileKind,
+        len: u64,
+        access: Access,
+    ) -> io::Result<Arc<ScannedIndex>> {
+        let mut scanned = match access {
+            Access::Blocking => self.checks.scanned.lock(),
+            Access::Cached => self.checks.scanned.try_lock().ok_or(io::ErrorKind::WouldBlock)?,
+        };
+        let is_recent =
+            |known: &&Arc<ScannedIndex>| len <= known.len + (known.len / 16).max(RESCAN_BYTES_MIN);
+        if let Some(known) = scanned.as_ref().filter(is_recent) {
+            return Ok(Arc::clone(known));
+        }
+        if access == Access::Cached {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let interval = (len / COARSE_ENTRIES_MAX).max(COARSE_INTERVAL_BYTES_MIN);
+        let index = Arc::new(ScannedIndex::of(self, len, interval)?);
+        if index.is_whole && !self.checks.is_damaged.swap(true, Ordering::AcqRel) {
+            self.checks.is_unsaved.store(true, Ordering::Release);
+            self.files.report_index(kind, "the index does not match the segment's batches");
+        }
+        Ok(Arc::clone(scanned.insert(index)))
+    }
+}
+
+/// True if `scan`, which stands at the position of `entry`, meets a batch that ends at its offset.
+/// Kafka may index the first of several batches that it appends together by the offset of the last.
+fn confirms(scan: &mut StartScan, entry: OffsetEntry) -> io::Result<bool> {
+    let position = scan.position();
+    let mut next_offset = Offset::NONE;
+    while let Some(batch) = scan.next()?.filter(|batch| batch.base_offset >= next_offset) {
+        if batch.last_offset >= entry.offset {
+            scan.rewind(position);
+            return Ok(batch.last_offset == entry.offset);
+        }
+        next_offset = batch.last_offset.plus(1);
+    }
+    Ok(false)
+}
+
+/// `None` if an index cannot be read because of what it holds.
+fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+    match read {
+        Err(error) if is_damage(&error) => Ok(None),
+        read => read.map(Some),
+    }
+}

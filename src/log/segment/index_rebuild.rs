@@ -1,0 +1,170 @@
+//! The offset and time index as the batches of a segment imply them: to stand in for damaged
+//! files, to replace them, and to verify every entry for `highwater check`.
+
+use std::io;
+use std::sync::atomic::Ordering;
+
+use super::access::Access;
+use super::checked_scan::{CheckedScan, Gaps};
+use super::header_scan::BatchStart;
+use super::{FileKind, LargestTimestamp, Segment, file_name};
+use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
+use crate::log::format::time_index::{TimeEntry, TimeIndex};
+use crate::log::write::log::Log;
+use crate::types::{Offset, Timestamp};
+
+/// Both indexes of a segment, built from its batch headers.
+#[derive(Debug)]
+pub(in crate::log) struct ScannedIndex {
+    offsets: Vec<OffsetEntry>,
+    times: Vec<TimeEntry>,
+    pub(in crate::log) largest: LargestTimestamp,
+    /// Bytes of log that it covers.
+    pub(in crate::log) len: u64,
+    /// No batch was corrupt.
+    pub(in crate::log) is_whole: bool,
+}
+
+impl ScannedIndex {
+    /// Scans `len` bytes, adding entries as Kafka does with `index.interval.bytes`. Blocks.
+    pub(in crate::log) fn of(segment: &Segment, len: u64, interval_bytes: u64) -> io::Result<Self> {
+        let largest = LargestTimestamp::none(segment.base);
+        let mut index =
+            Self { offsets: Vec::new(), times: Vec::new(), largest, len, is_whole: true };
+        let mut scan = segment.scan_all(len)?;
+        let mut last_entry_position = 0;
+        while let Some(batch) = scan.next()? {
+            let Some((batch, position)) = batch.ok().and_then(with_index_position) else {
+                index.is_whole = false;
+                continue;
+            };
+            if batch.max_timestamp > index.largest.timestamp {
+                index.largest =
+                    LargestTimestamp { timestamp: batch.max_timestamp, offset: batch.last_offset };
+            }
+            if batch.position - last_entry_position > interval_bytes {
+                index.offsets.push(OffsetEntry { offset: batch.last_offset, position });
+                index.push_time();
+                last_entry_position = batch.position;
+            }
+        }
+        index.push_time();
+        Ok(index)
+    }
+
+    fn push_time(&mut self) {
+        let LargestTimestamp { timestamp, offset } = self.largest;
+        if timestamp > self.times.last().map_or(Timestamp::NONE, |last| last.timestamp) {
+            self.times.push(TimeEntry { timestamp, offset });
+        }
+    }
+
+    /// The position of a batch at or before the one that holds `offset`.
+    pub(in crate::log) fn position_floor(&self, offset: Offset) -> u64 {
+        let after = self.offsets.partition_point(|entry| entry.offset <= offset);
+        self.offsets[..after].last().map_or(0, |entry| u64::from(entry.position))
+    }
+
+    /// The offset of the first entry at or after `position`.
+    pub(in crate::log) fn offset_ceiling(&self, position: u64) -> Option<Offset> {
+        let at = self.offsets.partition_point(|entry| u64::from(entry.position) < position);
+        self.offsets.get(at).map(|entry| entry.offset)
+    }
+
+    /// The offset of the last entry at or before `time`.
+    pub(in crate::log) fn time_floor(&self, time: Timestamp) -> Option<Offset> {
+        let after = self.times.partition_point(|entry| entry.timestamp <= time);
+        self.times[..after].last().map(|entry| entry.offset)
+    }
+}
+
+fn with_index_position(batch: BatchStart) -> Option<(BatchStart, u32)> {
+    Some((batch, i32::try_from(batch.position).ok()?.cast_unsigned()))
+}
+
+impl Segment {
+    /// A checked scan of the first `len` bytes, through a descriptor of its own.
+    fn scan_all(&self, len: u64) -> io::Result<CheckedScan> {
+        let indexable_end = Offset::new(self.base.get().saturating_add(1 << 31));
+        let end = match self.checks.preexisting.get() {
+            Some(found) if found.len == len => found.end.min(indexable_end),
+            _ => indexable_end,
+        };
+        CheckedScan::new(self.scan_once(self.base, len)?, self.base..end, Gaps::Expected)
+    }
+
+    /// Compares every entry of both preexisting indexes with the batches and reports what is wrong.
+    /// Blocks.
+    pub(in crate::log) fn verify_indexes(&self, len: u64) -> io::Result<()> {
+        // The files of a segment that has grown since lag behind it.
+        let is_as_found = self.checks.preexisting.get().is_some_and(|found| found.len == len);
+        if !is_as_found || self.has_damaged_index() {
+            return Ok(());
+        }
+        if let Some(kind) = self.first_wrong_index(len)? {
+            self.distrust(kind, len, Access::Blocking)?;
+        }
+        Ok(())
+    }
+
+    fn first_wrong_index(&self, len: u64) -> io::Result<Option<FileKind>> {
+        let read = |kind| self.files.open_once(kind)?.read_all();
+        let (offsets, times) = (read(FileKind::OffsetIndex)?, read(FileKind::TimeIndex)?);
+        let mut offsets = OffsetIndex::new(&offsets, self.base).iter().peekable();
+        let mut times = TimeIndex::new(&times, self.base).iter().peekable();
+        let (mut largest, mut indexed_largest) = (Timestamp::NONE, Timestamp::NONE);
+        let mut is_at_batch = false;
+        let mut scan = self.scan_all(len)?;
+        while let Some(batch) = scan.next()? {
+            let Ok(batch) = batch else { return Ok(None) };
+            is_at_batch |=
+                offsets.peek().is_some_and(|next| u64::from(next.position) == batch.position);
+            if is_at_batch && offsets.next_if(|next| next.offset == batch.last_offset).is_some() {
+                is_at_batch = false;
+            }
+            if let Some(entry) = times.next_if(|next| next.offset <= batch.last_offset) {
+                if entry.timestamp != batch.max_timestamp || entry.timestamp < largest {
+                    return Ok(Some(FileKind::TimeIndex));
+                }
+                indexed_largest = entry.timestamp;
+            }
+            largest = largest.max(batch.max_timestamp);
+        }
+        if times.peek().is_some() || indexed_largest != largest {
+            return Ok(Some(FileKind::TimeIndex));
+        }
+        Ok(offsets.peek().map(|_| FileKind::OffsetIndex))
+    }
+
+    /// True if readers have found an index damaged and the files have not been rewritten yet.
+    pub(in crate::log) fn has_unsaved_indexes(&self) -> bool {
+        self.checks.is_unsaved.load(Ordering::Acquire)
+    }
+}
+
+impl Log {
+    /// Replaces the offset and time indexes that readers have found damaged. Blocks for a scan of
+    /// each such segment.
+    pub(in crate::log) fn rewrite_damaged_indexes(&mut self) -> io::Result<()> {
+        if self.active.segment.has_unsaved_indexes() && self.active.position > 0 {
+            // The appender adds to the files of the active segment.
+            self.roll(self.env.clock.wall())?;
+        }
+        let interval = u64::try_from(self.settings.index_interval_bytes).unwrap_or(0);
+        for segment in self.segments.sealed.iter().filter(|s| s.has_unsaved_indexes()) {
+            let (base, index) =
+                (segment.base, ScannedIndex::of(segment, segment.sealed_len, interval)?);
+            if index.is_whole {
+                let offsets = index.offsets.iter().flat_map(|entry| entry.encode(base)).collect();
+                let times = index.times.iter().flat_map(|entry| entry.encode(base)).collect();
+                self.write_together(&[
+                    (&file_name(base, FileKind::OffsetIndex), offsets),
+                    (&file_name(base, FileKind::TimeIndex), times),
+                ])?;
+                segment.files.close();
+            }
+            segment.checks.is_unsaved.store(false, Ordering::Release);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,12 @@
+//! The transaction index (`.txnindex`) of one segment, which lists its aborted transactions
+//! (Kafka's `TransactionIndex`).
+//!
+//! - `state`: how far the file can be trusted, and what replaces it when it cannot.
+//! - `blocks`: an in-memory summary with which a query reads only the relevant parts of the file.
+//! - `reader`, `writer`: access to the file.
+//!
+//! Queries, verification and rebuild span several segments and are in `log::read`.
+
+pub(in crate::log) mod blocks;
+pub(in crate::log) mod state;
+pub(in crate::log) mod writer;

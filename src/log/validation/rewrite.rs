@@ -1,0 +1,48 @@
+//! Writes a batch anew: in the codec that the topic wants, with the offsets that it should have.
+
+use super::{BatchRejection, BatchRules};
+use crate::config::{Codec, TimestampType};
+use crate::env::GrowingPermit;
+use crate::log::codec::batch::BatchHeader;
+use crate::log::codec::builder::{BatchBuilder, BatchTemplate};
+use crate::log::codec::compress::Compression;
+use crate::log::codec::reader::ReadRecordError;
+use crate::types::Timestamp;
+
+/// The builder holds the records once as they are, and at most once more in the new codec.
+const COPIES: usize = 2;
+
+/// The same records and producer, in `compression`, at consecutive offsets.
+pub(super) fn rewrite(
+    header: &BatchHeader,
+    records: &[u8],
+    compression: Compression,
+    rules: &BatchRules,
+) -> Result<Vec<u8>, BatchRejection> {
+    let mut builder = BatchBuilder::new(BatchTemplate {
+        base_offset: header.base_offset,
+        partition_leader_epoch: header.partition_leader_epoch,
+        compression,
+        // A claim of the broker's time goes; whoever appends sets the right one.
+        timestamp_type: TimestampType::CreateTime,
+        transactional: header.is_transactional(),
+        control: header.is_control(),
+        producer_id: header.producer_id,
+        producer_epoch: header.producer_epoch,
+        base_sequence: header.base_sequence,
+    });
+    let mut reader =
+        rules.reader(header, records, rules.decompressed_bytes_max)?.counting_copies(COPIES);
+    let mut of_plain = GrowingPermit::of(rules.memory.as_ref());
+    if matches!(header.codec(), Ok(Codec::None)) {
+        of_plain.cover(COPIES * records.len()).map_err(ReadRecordError::Memory)?;
+    }
+    while let Some(record) = reader.next() {
+        let record = record?;
+        let timestamp = header.base_timestamp.get().wrapping_add(record.timestamp_delta);
+        let headers = record.headers.iter();
+        builder.append_with_headers(Timestamp::new(timestamp), record.key, record.value, headers);
+    }
+    // Out of memory: the client may come again, which CORRUPT_MESSAGE tells it.
+    builder.build().map_err(|error| BatchRejection::Corrupt(format!("Failed to compress: {error}")))
+}

@@ -1,0 +1,79 @@
+//! Directory syncs of a log. Unlike the sync of a file they need a new descriptor, and they can be
+//! retried when none is left or the disk is full: no page has been dropped.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::log::Log;
+use crate::config::Durability;
+use crate::env::is_no_room;
+use crate::log::recovery::open::OpenError;
+use crate::log::segment::FileKind;
+
+impl Log {
+    /// Adds directories to the next sync; nothing appended from now on is durable before they are.
+    pub(crate) fn defer_directory_syncs(&mut self, directories: impl IntoIterator<Item = PathBuf>) {
+        let pending = &mut self.unsynced.directories;
+        pending.extend(directories);
+        pending.dedup();
+    }
+
+    /// Reopens the active segment if it was closed with unsynced appends.
+    pub(crate) fn reopen_for_sync(&mut self) -> io::Result<()> {
+        if self.unsynced.active {
+            self.active.log()?;
+        }
+        Ok(())
+    }
+
+    /// True if [`Log::rest`] would close the active segment.
+    pub(crate) fn may_close_files(&self) -> bool {
+        self.recovery_point == self.log_end || self.settings.durability == Durability::Os
+    }
+
+    /// Syncs what opening the log has written. [`OpenError::Sync`] is final; after
+    /// [`OpenError::Io`] the log may be opened again. Blocks.
+    pub(crate) fn sync_after_open(&mut self) -> Result<(), OpenError> {
+        let directory = self.directory.to_path_buf();
+        let retriable = |source| OpenError::Io { directory: directory.clone(), source };
+        let fatal = |source| OpenError::Sync { directory: directory.clone(), source };
+        self.reopen_for_sync().map_err(retriable)?;
+        let Some(work) = self.take_sync_work() else { return Ok(()) };
+        work.files.iter().for_each(|file| file.begin_sync());
+        work.files
+            .iter()
+            .try_for_each(|file| file.sync().inspect_err(|_| _ = file.drop_cache()))
+            .map_err(fatal)?;
+        let synced = work.directories.iter().try_for_each(|path| self.env.files.sync_dir(path));
+        synced.map_err(|error| if is_no_room(&error) { retriable(error) } else { fatal(error) })?;
+        self.synced(&work);
+        Ok(())
+    }
+
+    /// Makes the directory and one segment file durable, so that their absence at a later start
+    /// means that they were removed. Blocks.
+    pub(crate) fn persist_directory(&mut self) -> io::Result<()> {
+        let segment = self.segments.active.files.path(FileKind::Log);
+        if self.active.is_unborn() && self.env.files.stat(&segment)?.is_some() {
+            // Created and synced with the directory, so the first append has no name to sync.
+            self.active.mark_created();
+        } else if self.active.is_unborn() {
+            self.active.log()?;
+            self.active.rest()?;
+            if let Err(error) = self.env.files.sync_dir(&self.directory) {
+                self.unsynced.directories.push(self.directory.to_path_buf());
+                return Err(error);
+            }
+        }
+        self.sync_new_directory()
+    }
+
+    /// As [`Log::close`]; may be called again after it has failed for lack of a descriptor.
+    pub(crate) fn close_or_defer(&mut self) -> io::Result<()> {
+        let pending = self.unsynced.directories.clone();
+        self.close().inspect_err(|_| {
+            let own = self.directory.to_path_buf();
+            self.defer_directory_syncs(pending.into_iter().chain([own]));
+        })
+    }
+}

@@ -1,0 +1,14 @@
+//! The write path: [`log::Log`], the mutable state of a partition's log, owned by one appender.
+//!
+//! - `append`: appending batches, assigning leader epochs and rolling segments.
+//! - `retention`: deleting segments by time, size and log start offset.
+//! - `interim_snapshot`: producer snapshots within the active segment, which shorten recovery.
+//! - `index_rewrite`: persisting the indexes that readers have rebuilt.
+//! - `directory_sync`, `unsynced`: fsync of directories, and the files that still need an fsync.
+
+pub(super) mod append;
+pub(super) mod directory_sync;
+pub(super) mod interim_snapshot;
+#[allow(clippy::module_inception)]
+pub(super) mod log;
+pub(super) mod retention;
