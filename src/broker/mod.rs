@@ -4,50 +4,19 @@
 //! be awaited. Nothing here waits for the disk on an async thread: logs are opened and files read on the blocking pool, syncs
 //! run on one thread for each log directory.
 
-mod agenda;
-mod answer_memory;
-mod cache_eviction;
-mod checkpoints;
-mod cleaning;
-mod close;
-pub mod cluster;
-pub mod configs;
-mod coordinator_log;
-mod coordinator_shards;
-mod data_directory;
-mod delete_records;
-mod fetch;
-pub mod fetch_sessions;
-mod found_copies;
-mod found_entries;
-mod found_partitions;
-mod group_lag;
-mod group_scrape;
-mod groups;
-mod housekeeping;
-mod in_force;
-mod moves;
-mod offsets;
-mod open;
-mod open_logs;
+mod admin;
+mod background;
+mod coordinators;
+mod data;
+mod dynamic_config;
+mod lifecycle;
+mod log_dir;
 mod partition;
-mod produce;
-mod producer_eviction;
-mod producer_ids;
-mod recovering;
-mod recovery_progress;
 mod registry;
-mod room;
-mod stale_entries;
-mod stalls;
+mod response_memory;
+mod scheduler;
 mod step;
 mod sync;
-mod sync_wait;
-mod tally;
-mod topic_partitions;
-pub mod topics;
-mod transactions;
-mod usage;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -55,40 +24,46 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use self::agenda::Agenda;
-pub use self::answer_memory::{AnswerMemory, AnswerPermit};
-use self::cleaning::Cleaner;
-pub use self::close::CloseError;
-pub(crate) use self::coordinator_shards::Coordinated;
-pub use self::coordinator_shards::CoordinatorError;
-pub use self::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
-pub(crate) use self::fetch::SessionFetched;
-pub use self::fetch::{
+pub use self::admin::cluster;
+pub use self::admin::configs;
+pub use self::admin::describe_log_dirs::{DirectoryUsage, PartitionUsage};
+pub use self::admin::topics;
+use self::background::cleaner::Cleaner;
+pub use self::background::moves::{Move, MoveRequestError, Moves};
+pub use self::coordinators::group_lag::{GroupLag, GroupLags, PartitionLag};
+pub(crate) use self::coordinators::group_metrics::GroupScrape;
+pub use self::coordinators::groups::{CONSUMER_OFFSETS, GROUP_VERSION};
+use self::coordinators::producer_ids::ProducerIds;
+pub(crate) use self::coordinators::shards::Coordinated;
+pub use self::coordinators::shards::CoordinatorError;
+use self::coordinators::transactions::Errands;
+pub use self::coordinators::transactions::{
+    DescribeProducersError, MarkError, OpenTransactions, TRANSACTION_STATE, TRANSACTION_VERSION,
+    WriteMarker,
+};
+pub use self::data::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
+pub(crate) use self::data::fetch::SessionFetched;
+pub use self::data::fetch::{
     EpochEnd, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader,
 };
-use self::fetch_sessions::FetchSessions;
-pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
-pub(crate) use self::group_scrape::GroupScrape;
-pub use self::groups::{CONSUMER_OFFSETS, GROUP_VERSION};
-pub use self::in_force::SettingsInForce;
-pub use self::moves::{Move, MoveRequestError, Moves};
-pub use self::offsets::{ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
-pub use self::open::OpenBroker;
+pub use self::data::fetch_sessions;
+use self::data::fetch_sessions::FetchSessions;
+pub use self::data::list_offsets::{ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
+pub use self::data::produce::{
+    Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
+};
+pub use self::dynamic_config::SettingsInForce;
+pub use self::lifecycle::shutdown::CloseError;
+pub use self::lifecycle::startup::OpenBroker;
+use self::log_dir::stalls::Stalls;
 pub use self::partition::{Ends, Partition, PartitionAppendError};
-pub use self::produce::{Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced};
-use self::producer_ids::ProducerIds;
 pub use self::registry::{
     ClosedPartition, FailedDirectory, Lookup, OpenPartitionError, PartitionRegistry,
 };
 pub(crate) use self::registry::{MissingLog, StoredLog};
-use self::stalls::Stalls;
+pub use self::response_memory::{AnswerMemory, AnswerPermit};
+use self::scheduler::Agenda;
 pub use self::step::{BoxFuture, Step, off_thread};
-use self::transactions::Errands;
-pub use self::transactions::{
-    DescribeProducersError, MarkError, OpenTransactions, TRANSACTION_STATE, TRANSACTION_VERSION,
-    WriteMarker,
-};
-pub use self::usage::{DirectoryUsage, PartitionUsage};
 use crate::config::BrokerSettings;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::runtime::{Coordinator, StateMemory};

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Lookup, PartitionRegistry};
-use crate::broker::agenda::Job;
-use crate::broker::data_directory::DataDirectory;
+use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::scheduler::Job;
 use crate::env::{FileSystem, write_atomically};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::ClosedPartition;
-use crate::broker::agenda::Job;
-use crate::broker::data_directory::DataDirectory;
-use crate::broker::found_partitions::{put_away_after_crash, set_stray};
+use super::recovery_progress::LogRecovery;
+use crate::broker::lifecycle::discovery::{put_away_after_crash, set_stray};
+use crate::broker::log_dir::directory::DataDirectory;
 use crate::broker::partition::Partition;
-use crate::broker::recovery_progress::LogRecovery;
-use crate::broker::topic_partitions::SlotState;
+use crate::broker::partition::topic::SlotState;
+use crate::broker::scheduler::Job;
 use crate::env::{is_no_room, is_of_a_name, is_out_of_descriptors};
 use crate::log::{Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
 use crate::metadata::DirectoryAssignment;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::OpenPartitionError;
-use crate::broker::data_directory::DataDirectory;
+use crate::broker::log_dir::directory::DataDirectory;
 use crate::storage::OpenDirectoryError;
 use crate::types::{DirectoryId, PartitionIndex, TopicName, TopicPartition};
 

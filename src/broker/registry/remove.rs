@@ -8,11 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use crate::broker::agenda::Job;
-use crate::broker::data_directory::DataDirectory;
+use crate::broker::admin::topics::is_internal;
+use crate::broker::log_dir::directory::DataDirectory;
 use crate::broker::partition::Partition;
-use crate::broker::topic_partitions::{Slot, TopicPartitions};
-use crate::broker::topics::is_internal;
+use crate::broker::partition::topic::{Slot, TopicPartitions};
+use crate::broker::scheduler::Job;
 use crate::env::{FileSystem, is_no_room};
 use crate::log::{remove_log_files, topic_id_in};
 use crate::storage::deleted_name;

@@ -1,0 +1,334 @@
+//! Work in the background: checkpoints, retention, removal of deleted files, expiry of producers, late syncs.
+//!
+//! One task sleeps until the next job of the agenda is due and runs it on the blocking pool. A broker that nobody writes to
+//! plans nothing but the passes, minutes apart.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::broker::Broker;
+use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::partition::Partition;
+use crate::broker::registry::checkpoints::CHECKPOINTS;
+use crate::broker::registry::{Lookup, remove_deleted_directory};
+use crate::broker::scheduler::Job;
+use crate::env::{self, is_no_room};
+use crate::log::Deleted;
+use crate::types::{PartitionIndex, TopicId};
+
+/// Longest time between two passes that forget idle producers, close what is still open of idle logs, and give
+/// what was freed back (Kafka's `producer.id.expiration.check.interval.ms`).
+const EXPIRY_INTERVAL_MS_MAX: i64 = 600_000;
+/// Shortest one, whatever `producer.id.expiration.ms` says.
+const EXPIRY_INTERVAL_MS_MIN: i64 = 1_000;
+/// Delay before a removal is retried that found no descriptor or disk space.
+const REMOVAL_RETRY_MS: i64 = 1_000;
+
+impl Broker {
+    /// Starts the task; it ends when the shutdown is requested.
+    pub(in crate::broker) fn start_housekeeping(self: &Arc<Self>) {
+        self.agenda.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
+        self.plan_expiry();
+        let broker = Arc::clone(self);
+        drop(env::spawn(async move {
+            loop {
+                tokio::select! {
+                    () = broker.agenda.wait() => {}
+                    () = broker.shutdown.requested() => return broker.cleaner.end(),
+                }
+                let worker = Arc::clone(&broker);
+                if env::spawn_blocking(move || worker.run_due_jobs()).await.is_err() {
+                    tracing::error!("a housekeeping job panicked, the broker stops");
+                    broker.shutdown.request();
+                }
+            }
+        }));
+    }
+
+    /// Runs what is due, unless the broker stops: the stop and the next start see to what is left. Blocks.
+    pub fn run_due_jobs(&self) {
+        let _at_work = self.housekeeping.lock();
+        for job in self.until_shutdown(self.agenda.take_due()) {
+            self.run_job(job);
+        }
+    }
+
+    /// Blocks until the job that began before the shutdown was requested is over.
+    pub(in crate::broker) fn wait_for_housekeeping(&self) {
+        drop(self.housekeeping.lock());
+    }
+
+    /// A stop waits for one of them, not for thousands.
+    fn until_shutdown<T>(&self, all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+        all.into_iter().take_while(|_| !self.shutdown.is_requested())
+    }
+
+    fn run_job(&self, job: Job) {
+        match job {
+            Job::Sync(partition) => {
+                if let Some(partition) = partition.upgrade() {
+                    partition.queue_sync();
+                }
+            }
+            Job::Checkpoint(directory) => {
+                if let Some(directory) = directory.upgrade() {
+                    self.checkpoint(&directory);
+                }
+            }
+            Job::Rest(directory) => {
+                if let Some(directory) = directory.upgrade() {
+                    self.rest_idle_logs(&directory);
+                }
+            }
+            Job::RemoveDeletedFiles(partition) => {
+                if let Some(partition) = partition.upgrade() {
+                    self.remove_deleted_files(&partition);
+                }
+            }
+            Job::ConsiderCleaning(partition) => {
+                // What comes within this time is cleaned together.
+                let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
+                self.agenda.plan(backoff_ms, Job::Clean(partition));
+            }
+            Job::Clean(partition) => {
+                if let Some(partition) = partition.upgrade() {
+                    self.cleaner.add(partition);
+                }
+            }
+            Job::PurgeCheckpoints(directory) => {
+                if let Some(directory) = directory.upgrade() {
+                    self.purge_checkpoints(&directory);
+                }
+            }
+            Job::CheckDirectories(names) => {
+                self.until_shutdown(names)
+                    .for_each(|name| self.partitions.check_directory_of(&name));
+            }
+            Job::Reopen(topic, index) => self.reopen(topic, index),
+            Job::CloseIdleLogs => self.close_idle_logs(),
+            Job::RemoveDirectory(path) => self.remove_directory(path),
+            Job::RetentionOf(partition) => {
+                if let Some(partition) = partition.upgrade() {
+                    self.apply_retention_to(&partition);
+                }
+            }
+            Job::Retention => {
+                self.apply_retention();
+                self.agenda.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
+            }
+            Job::EvictProducers => self.evict_producers(),
+            Job::Expiry(number) => {
+                if number == self.last_expiry.load(Ordering::Relaxed) {
+                    self.expire();
+                    self.plan_expiry();
+                }
+            }
+        }
+    }
+
+    /// Tries again to open an offline partition.
+    fn reopen(&self, topic: TopicId, index: PartitionIndex) {
+        let topic = self.metadata.image().topic_by_id(topic).cloned();
+        if let Some(Lookup::Closed(closed)) =
+            topic.map(|it| self.partitions.find_replica(&it, index))
+        {
+            closed.reopen();
+        }
+    }
+
+    /// Closes the files of all logs that have nothing to sync.
+    pub(in crate::broker) fn close_idle_logs(&self) {
+        if let Some(directory) = self.partitions.directories().first() {
+            directory.open_logs().close_idle();
+        }
+    }
+
+    fn remove_directory(&self, path: PathBuf) {
+        match remove_deleted_directory(self.env.files.as_ref(), &path) {
+            Ok(()) => {}
+            Err(error) if is_no_room(&error) => {
+                self.close_idle_logs();
+                self.agenda.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
+            }
+            Err(error) => {
+                tracing::error!(directory = %path.display(), %error, "a deleted partition could not be removed");
+            }
+        }
+    }
+
+    /// Removes the entries of deleted topics from the checkpoints of a directory.
+    pub(in crate::broker) fn purge_checkpoints(&self, directory: &Arc<DataDirectory>) {
+        if let Err(error) = self.partitions.purge_checkpoints(directory) {
+            tracing::warn!(directory = %directory.path().display(), %error, "cannot remove deleted topics from the checkpoints; retrying with the next checkpoint");
+            directory.mark_changed();
+        }
+    }
+
+    /// Syncs the partition manifest of a directory and drops the entries of deleted topics.
+    fn compact_manifest(&self, directory: &DataDirectory) {
+        let (manifest, stale) = (directory.manifest(), directory.stale_entries());
+        // The newest image for each entry: its topic may have been created just now.
+        let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
+        let compacted = manifest.retain(|name, topic| exists(topic) || stale.is_on_disk(name));
+        if let Err(error) = compacted.and_then(|()| manifest.sync()) {
+            tracing::warn!(directory = %directory.path().display(), %error, "cannot write the partition manifest; retrying with the next checkpoint");
+        }
+    }
+
+    /// The next pass, in the place of the one that was planned before.
+    pub(in crate::broker) fn plan_expiry(&self) {
+        let number = 1 + self.last_expiry.fetch_add(1, Ordering::Relaxed);
+        self.agenda.plan(self.expiry_interval_ms(), Job::Expiry(number));
+    }
+
+    /// No producer is known for more than a quarter longer than its time.
+    pub(in crate::broker) fn expiry_interval_ms(&self) -> i64 {
+        let idle_ms = self.in_force.get().producer_id_expiration_ms;
+        (idle_ms / 4).clamp(EXPIRY_INTERVAL_MS_MIN, EXPIRY_INTERVAL_MS_MAX)
+    }
+
+    /// Writes the checkpoints of a directory if anything in them has moved.
+    pub(in crate::broker) fn checkpoint(&self, directory: &Arc<DataDirectory>) {
+        self.purge_checkpoints(directory);
+        if directory.is_offline() || !directory.take_changed() {
+            return;
+        }
+        self.compact_manifest(directory);
+        self.partitions.take_interim_snapshots(directory);
+        for kind in CHECKPOINTS {
+            if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
+                tracing::warn!(checkpoint = kind.file_name(), %error, "checkpoint not written");
+                directory.mark_changed();
+            }
+        }
+    }
+
+    fn apply_retention(&self) {
+        for partition in self.until_shutdown(self.partitions.open_partitions()) {
+            self.apply_retention_to(&partition);
+            save_searched_indexes(&partition);
+        }
+        self.apply_retention_to_closed();
+        self.open_dirty_logs();
+    }
+
+    /// The cleaner looks at a log when it is opened; one that was left dirty by an earlier life is opened for that.
+    fn open_dirty_logs(&self) {
+        if !self.partitions.cleaner_settings().enable {
+            return;
+        }
+        for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
+        {
+            if let Err(error) = closed.open() {
+                tracing::error!(partition = %closed.name(), %error, "a log cannot be opened for cleaning");
+            }
+        }
+    }
+
+    /// A log that was not opened in this life does not change, but it grows older. Opening all of them would make each start an
+    /// expensive one a little later, so only those are opened from which something is to go.
+    fn apply_retention_to_closed(&self) {
+        let (files, now) = (self.env.files.as_ref(), self.env.clock.wall());
+        for closed in self.until_shutdown(self.partitions.due_for_retention(files, now)) {
+            match closed.open() {
+                Ok(partition) => self.apply_retention_to(&partition),
+                Err(error) => {
+                    tracing::error!(partition = %closed.name(), %error, "retention cannot open a log");
+                }
+            }
+        }
+    }
+
+    fn apply_retention_to(&self, partition: &Arc<Partition>) {
+        partition.wait_for_descriptors();
+        // What is being cleaned is looked at in the next pass.
+        let Some(_busy) = partition.cleaning().try_lock() else { return };
+        // Under that lock, which a deletion waits for before it renames the directory.
+        if partition.is_offline() || partition.is_retired() {
+            return;
+        }
+        let high_watermark = partition.high_watermark();
+        let mut appender = partition.lock();
+        let deleted = appender.log.apply_retention(self.env.clock.wall(), high_watermark);
+        partition.log_start_raised(&mut appender);
+        if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
+            partition.retain_after_sync(&mut appender);
+        }
+        drop(appender);
+        partition.count_read_descriptors();
+        match deleted {
+            Ok(Deleted { segments: 0, .. }) => {}
+            Ok(Deleted { segments, .. }) => {
+                self.metrics.segments_deleted.add(u64::try_from(segments).unwrap_or(0));
+                tracing::info!(partition = %partition.name(), segments, "retention deleted segments");
+                partition.directory().mark_changed();
+                // The new names are in the sync work of the log.
+                partition.queue_sync();
+                let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
+                self.agenda.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
+            }
+            Err(error) if is_no_room(&error) => {
+                partition.free_descriptors_after(&error);
+                tracing::warn!(partition = %partition.name(), %error, "retention comes back later");
+            }
+            Err(error) => {
+                partition.fail("retention", &error);
+            }
+        }
+    }
+
+    fn remove_deleted_files(&self, partition: &Arc<Partition>) {
+        if partition.is_retired() {
+            // They go with the directory, and their paths may be a successor's by now.
+            return;
+        }
+        let now = self.env.clock.wall();
+        let mut removal = partition.lock().log.take_removal(now);
+        match removal.run() {
+            Ok(None) => {}
+            Ok(Some(next)) => {
+                let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
+                self.agenda.plan(next.get().saturating_sub(now.get()), job);
+            }
+            Err(error) => {
+                tracing::error!(partition = %partition.name(), %error, "deleted segments could not be removed");
+                partition.lock().log.put_back(removal);
+            }
+        }
+    }
+
+    /// Puts logs to rest that nobody writes to; looks again later if there are others.
+    fn rest_idle_logs(&self, directory: &Arc<DataDirectory>) {
+        directory.begin_rest();
+        let here = self.until_shutdown(self.partitions.open_in(directory));
+        // Every one of them, whatever the first says.
+        if here.filter(|partition| !partition.rest_if_idle()).count() > 0 {
+            directory.mark_awake();
+        }
+    }
+
+    fn expire(&self) {
+        let now = self.env.clock.wall();
+        let idle_ms = self.in_force.get().producer_id_expiration_ms;
+        for partition in self.partitions.open_partitions() {
+            let mut appender = partition.lock();
+            appender.log.expire_producers(now, idle_ms);
+            if appender.rests() {
+                // Retention, the cleaner and coordinators may have opened files since.
+                appender.log.rest();
+                partition.publish(&appender);
+            }
+        }
+        env::give_memory_back();
+    }
+}
+
+/// Writes the transaction indexes that readers have made anew. Blocks.
+fn save_searched_indexes(partition: &Partition) {
+    let mut appender = partition.lock();
+    if !partition.is_offline() && !partition.is_retired() && appender.log.has_searched_indexes() {
+        partition.unprepare();
+        appender.log.save_searched_indexes();
+    }
+}

@@ -1,0 +1,126 @@
+//! What one scrape of the metrics shows of groups: complete totals, and series for as many groups as
+//! `highwater.metrics.group.series.max` allows.
+//!
+//! Groups with members come first, then those that have committed recently, then the rest. A group
+//! is shown whole or not at all. Only groups that are shown are copied out of their shards.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::group_lag::{GroupLags, look_at};
+use crate::broker::Broker;
+use crate::broker::step::off_thread;
+use crate::config::Layers;
+use crate::coordinator::groups::{GroupOverview, GroupSummary, Groups};
+use crate::coordinator::runtime::ShardView;
+
+/// Series of each group, and of each committed offset with its share of the sums by topic.
+const SERIES_PER_GROUP: usize = 2;
+const SERIES_PER_OFFSET: usize = 3;
+const SERIES_PER_TOPIC: usize = 2;
+
+/// A series counts once more for so many bytes of its group id, so that the limit bounds memory.
+const ID_BYTES_PER_SERIES: usize = 128;
+
+/// A group without members that has committed within this time is in use.
+const RECENT_COMMIT_MS: i64 = 3_600_000;
+
+/// The groups of one scrape.
+#[derive(Debug, Default)]
+pub(crate) struct GroupScrape {
+    /// The groups that get series of their own.
+    pub(crate) shown: GroupLags,
+    /// All groups, by type and state.
+    pub(crate) counts: BTreeMap<(&'static str, &'static str), usize>,
+    /// The committed offsets of all groups.
+    pub(crate) offsets: usize,
+}
+
+impl GroupScrape {
+    /// Groups that have no series of their own.
+    pub(crate) fn omitted(&self) -> usize {
+        self.counts.values().sum::<usize>().saturating_sub(self.shown.groups.len())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Priority {
+    #[default]
+    HasMembers,
+    CommittedRecently,
+    Idle,
+}
+
+/// The state of one pass over the shards for each priority.
+#[derive(Debug, Default)]
+struct Selection {
+    scrape: GroupScrape,
+    pass: Priority,
+    series_left: usize,
+    selected: BTreeMap<String, GroupOverview>,
+}
+
+impl Broker {
+    /// Collects the groups of a scrape.
+    pub(crate) async fn scrape_groups(self: &Arc<Self>) -> GroupScrape {
+        let layers = Layers::of_statics(&self.settings.statics);
+        let series_left = layers.size("highwater.metrics.group.series.max");
+        let first = Selection { series_left, ..Selection::default() };
+        let (mut selection, shards) = self.fold_shards(first, Selection::add_shard).await;
+        let shown = &mut selection.scrape.shown;
+        shown.shards_active = shards.iter().flatten().count();
+        shown.shards_failed = shards.len() - shown.shards_active;
+        let groups = selection.scrape.omitted();
+        for pass in [Priority::CommittedRecently, Priority::Idle] {
+            if selection.selected.len() < groups && selection.series_left >= SERIES_PER_GROUP {
+                selection.pass = pass;
+                (selection, _) = self.fold_shards(selection, Selection::add_shard).await;
+            }
+        }
+        let (Selection { mut scrape, selected, .. }, broker) = (selection, Arc::clone(self));
+        scrape.shown.groups =
+            off_thread(move || look_at(&broker, selected.into_values().collect())).await;
+        scrape
+    }
+}
+
+impl Selection {
+    fn add_shard(&mut self, shard: &ShardView<'_, Groups>) {
+        let is_first_pass = self.pass == Priority::HasMembers;
+        for group in shard.machine.summaries(shard.hard) {
+            if !is_first_pass && self.series_left < SERIES_PER_GROUP {
+                return;
+            }
+            let (priority, offsets, series) = weigh(shard, &group);
+            if is_first_pass {
+                *self.scrape.counts.entry((group.group_type, group.state)).or_default() += 1;
+                self.scrape.offsets += offsets;
+            }
+            // A group can change its priority between two passes.
+            if priority == self.pass
+                && series <= self.series_left
+                && !self.selected.contains_key(group.id)
+            {
+                self.series_left -= series;
+                self.selected.insert(group.id.to_owned(), group.overview(shard.hard));
+            }
+        }
+    }
+}
+
+/// The priority of a group, its number of offsets, and what it costs in series.
+fn weigh(shard: &ShardView<'_, Groups>, group: &GroupSummary<'_>) -> (Priority, usize, usize) {
+    let (mut offsets, mut topics, mut last_topic, mut newest_ms) = (0, 0, None, i64::MIN);
+    for committed in shard.hard.offsets.of_group(group.id) {
+        offsets += 1;
+        topics += usize::from(last_topic.replace(committed.topic) != Some(committed.topic));
+        newest_ms = newest_ms.max(committed.commit_timestamp.get());
+    }
+    let priority = match group.members {
+        0 if newest_ms > shard.now.wall.get() - RECENT_COMMIT_MS => Priority::CommittedRecently,
+        0 => Priority::Idle,
+        _ => Priority::HasMembers,
+    };
+    let series = SERIES_PER_GROUP + offsets * SERIES_PER_OFFSET + topics * SERIES_PER_TOPIC;
+    (priority, offsets, series * (1 + group.id.len() / ID_BYTES_PER_SERIES))
+}

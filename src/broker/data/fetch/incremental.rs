@@ -1,0 +1,138 @@
+//! A fetch in a session: it reads the partitions that have changed, and leaves a watch on those
+//! that have nothing to read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, interests, read};
+use crate::broker::data::fetch_sessions::{
+    Answer, Included, MustSend, Readings, SessionError, SessionFetch, SessionPartition,
+    SessionTopic,
+};
+use crate::broker::partition::fetch_watch::{Watch, Watcher};
+use crate::broker::{Broker, Lookup, Step};
+use crate::log::Isolation;
+use crate::metadata::Topic;
+use crate::types::{Offset, TopicId};
+
+/// What a fetch in a session sends.
+#[derive(Debug)]
+pub(crate) struct SessionFetched {
+    /// 0 for no session.
+    pub(crate) session_id: i32,
+    pub(crate) partitions: Vec<(SessionPartition, Result<Fetched, FetchError>)>,
+}
+
+impl Broker {
+    /// Reads the partitions of `session` within the limits of `request`, whose own are ignored.
+    pub(crate) fn fetch_in_session(
+        self: &Arc<Self>,
+        mut session: SessionFetch,
+        request: Fetch,
+    ) -> Step<Result<SessionFetched, SessionError>> {
+        let request = self.request_of(&session, &request);
+        let attempt = self.first_attempt(&request);
+        if attempt.is_final(&request) {
+            return Step::Now(self.finish_session(session, &request, self.counted(attempt)));
+        }
+        let broker = Arc::clone(self);
+        Step::later(async move {
+            let (request, attempt) = broker.fetch_later(request, attempt, Some(&mut session)).await;
+            broker.finish_session(session, &request, broker.counted(attempt))
+        })
+    }
+
+    /// `limits` with the partitions that `session` has to read now.
+    pub(in crate::broker) fn request_of(&self, session: &SessionFetch, limits: &Fetch) -> Fetch {
+        let image = self.metadata.image();
+        let mut partitions = Vec::with_capacity(session.partitions.len());
+        for run in session.partitions.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {
+            let topic = match &run[0].0.topic {
+                SessionTopic::Name(name) => image.topic(name),
+                SessionTopic::Id(id) => image.topic_by_id(*id),
+            };
+            let find = |topic: &Arc<Topic>, index| self.partitions.find(topic, index);
+            partitions.extend(run.iter().map(|(named, ask)| FetchPartition {
+                partition: topic.map_or(Lookup::Unknown, |topic| find(topic, named.partition)),
+                offset: ask.offset,
+                current_leader_epoch: ask.current_leader_epoch,
+                last_fetched_epoch: ask.last_fetched_epoch,
+                bytes_max: usize::try_from(ask.bytes_max).unwrap_or(0),
+            }));
+        }
+        let wait = if session.may_wait() { limits.wait } else { Duration::ZERO };
+        Fetch { wait, partitions, ..*limits }
+    }
+
+    fn finish_session(
+        &self,
+        session: SessionFetch,
+        request: &Fetch,
+        fetched: FetchedPartitions,
+    ) -> Result<SessionFetched, SessionError> {
+        let answers: Vec<Answer> = fetched.iter().map(session_answer).collect();
+        let readings = Read { request, fetched: &fetched };
+        let (now, random) = (self.env.clock.monotonic(), self.env.random.as_ref());
+        let reply = session.record(&self.fetch_sessions, &answers, &readings, now, random)?;
+        let is_included = |place: usize| match &reply.included {
+            Included::All => true,
+            Included::Marked(marks) => marks[place],
+        };
+        let all = session.partitions.into_iter().zip(fetched).enumerate();
+        let sent = all.filter(|(place, _)| is_included(*place));
+        let partitions = sent.map(|(_, ((named, _), result))| (named, result)).collect();
+        Ok(SessionFetched { session_id: reply.session_id, partitions })
+    }
+}
+
+/// The partitions of a fetch, and what was read of them.
+struct Read<'a> {
+    request: &'a Fetch,
+    fetched: &'a FetchedPartitions,
+}
+
+impl Readings for Read<'_> {
+    fn topic_id(&self, index: usize) -> Option<TopicId> {
+        match &self.request.partitions[index].partition {
+            Lookup::Open(partition) => Some(partition.topic().id),
+            Lookup::Closed(closed) => Some(closed.topic_id()),
+            Lookup::Unknown => None,
+        }
+    }
+
+    fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch> {
+        let (asked, fetched) =
+            (&self.request.partitions[index], self.fetched[index].as_ref().ok()?);
+        let end = match self.request.isolation {
+            Isolation::ReadUncommitted => fetched.high_watermark,
+            Isolation::ReadCommitted => fetched.last_stable_offset,
+        };
+        // One that a byte limit kept from its records is not idle.
+        if asked.offset < end || fetched.diverging.is_some() {
+            return None;
+        }
+        let watch = interests(asked)?.watch(watcher());
+        // Register, then check again: a change since the read was reported to nobody.
+        (!read::has_changed(asked, fetched)).then_some(watch)
+    }
+}
+
+fn session_answer(result: &Result<Fetched, FetchError>) -> Answer {
+    match result {
+        Ok(fetched) => Answer {
+            bytes: fetched.records.len,
+            high_watermark: fetched.high_watermark,
+            log_start: fetched.log_start,
+            must_send: match fetched.diverging {
+                Some(_) => MustSend::Diverging,
+                None => MustSend::IfNew,
+            },
+        },
+        Err(_) => Answer {
+            bytes: 0,
+            high_watermark: Offset::NONE,
+            log_start: Offset::NONE,
+            must_send: MustSend::Error,
+        },
+    }
+}

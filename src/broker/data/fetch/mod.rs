@@ -1,0 +1,246 @@
+//! The fetch use case: a pure plan, a first attempt from memory, files on the blocking pool, and a wait for one wake-up.
+//!
+//! `plan` decides about limits and offsets, `read` turns views into slices, `wait` is the long poll.
+//! `in_session` reads for a fetch session, which `watch` tells of changes.
+
+mod incremental;
+mod plan;
+mod read;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use self::incremental::SessionFetched;
+pub use self::plan::{
+    EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_unwritten,
+};
+pub(in crate::broker) use self::read::read_failed;
+use self::read::{Attempt, Depth};
+use super::fetch_sessions::SessionFetch;
+use super::metrics as tally;
+use super::metrics::FetchWaiting;
+use crate::broker::Broker;
+pub use crate::broker::partition::delayed_fetch::{FetchInterests, FetchWait, Gain};
+pub(in crate::broker) use crate::broker::partition::fetch_watch::{Changes, Watch, Watcher};
+use crate::broker::registry::{Lookup, Readable};
+use crate::broker::step::{Step, off_thread};
+use crate::log::{AbortedTransaction, Isolation, Slice};
+use crate::observe::ReadFrom;
+use crate::types::{LeaderEpoch, Offset};
+
+/// A fetch that has waited this long ends when others wait for memory: it and the requests behind
+/// it on its connection may be holding some.
+const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
+
+/// A Fetch request whose session is resolved and whose partitions have been looked up.
+#[derive(Debug)]
+pub struct Fetch {
+    /// Longest wait for `bytes_min`.
+    pub wait: Duration,
+    /// Bytes worth answering for.
+    pub bytes_min: usize,
+    /// Most bytes of the response; the first batch is returned even if it is larger.
+    pub bytes_max: usize,
+    /// Who asks.
+    pub reader: Reader,
+    /// How far the consumer may read.
+    pub isolation: Isolation,
+    /// In the order in which they are served.
+    pub partitions: Vec<FetchPartition>,
+}
+
+/// What is asked of one partition.
+#[derive(Clone, Debug)]
+pub struct FetchPartition {
+    /// Which.
+    pub partition: Lookup,
+    /// First offset wanted.
+    pub offset: Offset,
+    /// Epoch that the consumer believes in; −1 for none.
+    pub current_leader_epoch: LeaderEpoch,
+    /// Epoch of the last record that the consumer has (KIP-595); −1 for none.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// Most bytes of this partition.
+    pub bytes_max: usize,
+}
+
+/// What one partition answers.
+#[derive(Clone, Debug, Default)]
+pub struct Fetched {
+    /// Exclusive end of what read_uncommitted consumers see.
+    pub high_watermark: Offset,
+    /// Exclusive end of what read_committed consumers see.
+    pub last_stable_offset: Offset,
+    /// First offset of the log.
+    pub log_start: Offset,
+    /// Set instead of records where the consumer's log has diverged.
+    pub diverging: Option<EpochEnd>,
+    /// What a read_committed consumer must skip; `None` for read_uncommitted.
+    pub aborted: Option<Vec<AbortedTransaction>>,
+    /// Records; may be empty.
+    pub records: Slice,
+}
+
+/// Answers in the order of the request.
+pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;
+
+impl Broker {
+    /// Reads; waits for more if there is too little. Dropping the future ends the wait.
+    pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
+        let attempt = self.first_attempt(&request);
+        if attempt.is_final(&request) || request.partitions.is_empty() {
+            return Step::Now(self.counted(attempt));
+        }
+        let broker = Arc::clone(self);
+        Step::later(
+            async move { broker.counted(broker.fetch_later(request, attempt, None).await.1) },
+        )
+    }
+
+    fn first_attempt(&self, request: &Fetch) -> Attempt {
+        self.metrics.reads.of(ReadFrom::Memory).increment();
+        read::attempt(request, Depth::Cached)
+    }
+
+    fn counted(&self, attempt: Attempt) -> FetchedPartitions {
+        tally::fetched(&self.metrics, &attempt.answers);
+        attempt.answers
+    }
+
+    /// The last attempt and what it read: partitions of `session` that change join the request.
+    async fn fetch_later(
+        &self,
+        request: Fetch,
+        first: Attempt,
+        mut session: Option<&mut SessionFetch>,
+    ) -> (Arc<Fetch>, Attempt) {
+        let mut request = Arc::new(request);
+        let mut attempt = first;
+        let deadline = self.wait_ends(request.wait);
+        tokio::pin!(deadline);
+        let mut has_ended = false;
+        loop {
+            if !attempt.is_whole() {
+                self.metrics.reads.of(ReadFrom::Files).increment();
+                let lookups = request.partitions.iter().map(|asked| &asked.partition);
+                self.partitions.open_together(lookups).await;
+                (request, attempt) = read_on_blocking_pool(request).await;
+            }
+            if attempt.satisfies(&request) || has_ended {
+                return (request, attempt);
+            }
+            let parked = Parked::register(&request, &attempt);
+            if let Some(changes) = session.as_deref().and_then(SessionFetch::changes) {
+                changes.wake_on_change(&parked.wait);
+            }
+            // Checked again after the registration: what came in between has woken nobody.
+            if attempt.is_outdated(&request) {
+                parked.wait.add(usize::MAX);
+            }
+            has_ended = self.wait(&parked, deadline.as_mut()).await;
+            drop(parked);
+            if let Some(session) = session.as_deref_mut()
+                && session.refresh()
+            {
+                request = Arc::new(self.request_of(session, &request));
+            }
+            attempt = read::attempt(&request, Depth::Cached);
+        }
+    }
+
+    /// Completes `wait` from now, or earlier under memory pressure.
+    fn wait_ends(&self, wait: Duration) -> impl Future<Output = ()> + Send {
+        let deadline = tokio::time::sleep(wait);
+        async move {
+            let pressure = async {
+                tokio::time::sleep(WAIT_UNDER_PRESSURE).await;
+                self.budget.wanted().await;
+            };
+            tokio::select! {
+                biased;
+                () = deadline => {}
+                () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
+            }
+        }
+    }
+
+    /// Waits for the one wake-up or the deadline; true for the deadline.
+    async fn wait(
+        &self,
+        parked: &Parked<'_>,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+    ) -> bool {
+        let _waiting = FetchWaiting::begin(self);
+        tokio::select! {
+            biased;
+            () = deadline => true,
+            () = parked.wait.satisfied() => false,
+        }
+    }
+}
+
+/// Opens what is closed and reads through files.
+async fn read_on_blocking_pool(request: Arc<Fetch>) -> (Arc<Fetch>, Attempt) {
+    off_thread(move || {
+        let request = open_closed(request);
+        let attempt = read::attempt(&request, Depth::Files);
+        (request, attempt)
+    })
+    .await
+}
+
+fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
+    let is_closed = |asked: &FetchPartition| matches!(asked.partition, Lookup::Closed(_));
+    if !request.partitions.iter().any(is_closed) {
+        return request;
+    }
+    // The only owner: nothing is registered while a read is on its way.
+    if let Some(request) = Arc::get_mut(&mut request) {
+        for asked in &mut request.partitions {
+            if let Lookup::Closed(closed) = &asked.partition
+                && let Readable::OnDisk = closed.readable()
+                && let Ok(partition) = closed.open()
+            {
+                asked.partition = Lookup::Open(partition);
+            }
+        }
+    }
+    request
+}
+
+/// A fetch listed with the partitions that it waits for; leaves the lists when dropped.
+struct Parked<'a> {
+    wait: Arc<FetchWait>,
+    request: &'a Fetch,
+}
+
+impl<'a> Parked<'a> {
+    fn register(request: &'a Fetch, attempt: &Attempt) -> Self {
+        let wait = FetchWait::new(request.bytes_min.saturating_sub(attempt.bytes));
+        for (asked, answer) in request.partitions.iter().zip(&attempt.answers) {
+            if let Some(interests) = interests(asked) {
+                let have = answer.as_ref().map_or(0, |fetched| fetched.records.len);
+                let room = asked.bytes_max.saturating_sub(have);
+                interests.register(&wait, request.isolation, room);
+            }
+        }
+        Self { wait, request }
+    }
+}
+
+impl Drop for Parked<'_> {
+    fn drop(&mut self) {
+        for interests in self.request.partitions.iter().filter_map(interests) {
+            interests.deregister(&self.wait);
+        }
+    }
+}
+
+fn interests(asked: &FetchPartition) -> Option<&FetchInterests> {
+    match &asked.partition {
+        Lookup::Open(partition) => Some(partition.fetch_interests()),
+        Lookup::Closed(closed) => Some(closed.fetch_interests()),
+        Lookup::Unknown => None,
+    }
+}

@@ -1,0 +1,101 @@
+//! Matches the checkpoints and manifests found at startup with the partition directories: an entry
+//! without a directory is either left over from a deleted topic or proof of a lost log.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use super::discovery::Found;
+use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::registry::checkpoints::CHECKPOINTS;
+use crate::log::topic_id_in;
+use crate::metadata::Image;
+use crate::storage::deleted_name;
+use crate::types::{BrokerId, TopicId, TopicPartition, Uuid};
+
+/// Discards entries that the first release kept for a deleted topic until its next periodic checkpoint. They
+/// are recognised by that topic's `-delete` directory, which is kept about as long. If the entry was
+/// the successor's after all, its log is merely recovered and cleaned from the beginning. Blocks.
+pub(in crate::broker) fn discard_inherited(
+    directory: &Arc<DataDirectory>,
+    being_deleted: &[String],
+    held: &[TopicPartition],
+    image: &Image,
+) {
+    if being_deleted.is_empty() {
+        return;
+    }
+    let files = directory.env().files.as_ref();
+    let mut deleted: HashMap<&str, Vec<TopicId>> = HashMap::new();
+    for name in being_deleted {
+        let id = topic_id_in(files, &directory.path().join(name)).ok().flatten();
+        deleted.entry(stem(name)).or_default().extend(id);
+    }
+    let held: BTreeSet<_> = held.iter().collect();
+    for name in checkpointed(directory) {
+        let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+        let ids = deleted.get(stem(&deleted_name(name, Uuid::ZERO)));
+        let has_predecessor = ids.is_some_and(|ids| ids.iter().any(|id| *id != topic.id));
+        // A clean stop wrote the entries of every log that was in use.
+        let is_current = directory.manifest().topic_of(name) == Some(topic.id)
+            || (held.contains(name) && !directory.needs_recovery());
+        if has_predecessor && !is_current {
+            tracing::warn!(partition = %name, "discarding checkpoint entries that may belong to a deleted topic of the same name");
+            directory.discard_entries(name);
+        }
+    }
+}
+
+/// Adds the partitions that had a log but have no directory to `found`, and returns them. They fail
+/// to open, and keep their checkpoint entries.
+pub(in crate::broker) fn add_absent(
+    directories: &[Arc<DataDirectory>],
+    found: &mut Found,
+    image: &Image,
+    node: BrokerId,
+) -> Vec<TopicPartition> {
+    let mut absent = Vec::new();
+    for directory in directories {
+        let recorded = directory.manifest().entries();
+        for name in recorded.keys().chain(checkpointed(directory)) {
+            if found.contains_key(name) {
+                continue;
+            }
+            let Some(topic) = image.topic(name.topic.as_str()) else { continue };
+            let Some(state) = topic.partition(name.partition) else { continue };
+            // An unfinished move leaves checkpoint entries, but no manifest entry, in its target.
+            let is_listed = |it: &Arc<DataDirectory>| it.manifest().topic_of(name).is_some();
+            if !recorded.contains_key(name) && directories.iter().any(is_listed) {
+                continue;
+            }
+            // If the metadata names a log directory that is unavailable, the log may well be there.
+            let place = match state.directory_of(node) {
+                Some(id) => directories.iter().find(|directory| directory.id() == id),
+                None => Some(directory),
+            };
+            if let Some(place) = place.filter(|_| directory.had_log(name, topic.id)) {
+                found.insert(name.clone(), Arc::clone(place));
+                absent.push(name.clone());
+            }
+        }
+    }
+    absent
+}
+
+/// Discards the checkpoint entries of partitions that are not in this log directory.
+pub(in crate::broker) fn discard_orphans(directory: &Arc<DataDirectory>, found: &Found) {
+    for name in checkpointed(directory) {
+        if !found.get(name).is_some_and(|place| Arc::ptr_eq(place, directory)) {
+            directory.discard_entries(name);
+        }
+    }
+}
+
+/// Partitions with an entry in any checkpoint that was read at startup.
+fn checkpointed(directory: &DataDirectory) -> BTreeSet<&TopicPartition> {
+    CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_start(*kind).keys()).collect()
+}
+
+/// The name of a `-delete` directory without its unique suffix.
+fn stem(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(stem, _)| stem)
+}

@@ -1,0 +1,154 @@
+//! Keeps the descriptors that logs hold within the limit of the process.
+//!
+//! Logs with open files are listed in the order in which they opened them. Above the budget the
+//! oldest are closed at once instead of after the usual idle time. A log with unsynced appends must
+//! be synced through the descriptor it was written with, so it is queued for a sync and closed by
+//! the sync thread afterwards. One list serves all log directories.
+//!
+//! Lock order: a partition's appender, then the list. No log is closed while the list is locked.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, Weak};
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::broker::partition::Partition;
+use crate::env::{descriptor_limit, is_out_of_descriptors};
+
+/// Descriptors of a log that is being written to: its active segment.
+pub(in crate::broker) const WRITER_DESCRIPTORS: usize = 1;
+/// Descriptors of a log that was read from: a segment and its two indexes.
+pub(in crate::broker) const READER_DESCRIPTORS: usize = 3;
+
+/// Set aside for listeners, lock files, the metadata log and files that are open only briefly.
+const RESERVED_DESCRIPTORS: usize = 48;
+/// The budget under the smallest limits.
+const BUDGET_MIN: usize = 4;
+/// Longest wait of one append for other logs to be synced and closed; then it proceeds anyway.
+const WAIT_MAX: Duration = Duration::from_millis(200);
+/// Attempts at an operation that fails for lack of descriptors, closing logs in between.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Partitions that one fetch response may read from files. It keeps those files open until it is
+/// sent; further partitions return no records, as when the response is full.
+pub(in crate::broker) static FILES_PER_RESPONSE_MAX: LazyLock<usize> =
+    LazyLock::new(|| descriptor_limit().map_or(usize::MAX, |limit| (limit / 4).max(1)));
+
+/// The logs that hold descriptors.
+#[derive(Debug)]
+pub(in crate::broker) struct OpenLogs {
+    budget: usize,
+    /// Sum over `list`; changed under its lock.
+    held: AtomicUsize,
+    list: Mutex<List>,
+    released: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct List {
+    logs: BTreeMap<u64, (Weak<Partition>, usize)>,
+    last_key: u64,
+}
+
+/// A partition's key in the list, 0 while it is not listed. Accessed under the list's lock.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct ListKey(AtomicU64);
+
+impl OpenLogs {
+    /// Logs get half of what is not reserved; connections may take the other half.
+    pub(in crate::broker) fn new(descriptor_limit: Option<usize>) -> Self {
+        let available = descriptor_limit.unwrap_or(usize::MAX).saturating_sub(RESERVED_DESCRIPTORS);
+        Self {
+            budget: (available / 2).max(BUDGET_MIN),
+            held: AtomicUsize::new(0),
+            list: Mutex::default(),
+            released: Condvar::new(),
+        }
+    }
+
+    /// Records that a log holds at least so many descriptors.
+    pub(in crate::broker) fn add(
+        &self,
+        key: &ListKey,
+        partition: &Weak<Partition>,
+        descriptors: usize,
+    ) {
+        let mut list = self.list.lock();
+        if key.0.load(Ordering::Relaxed) == 0 {
+            list.last_key += 1;
+            key.0.store(list.last_key, Ordering::Relaxed);
+        }
+        let entry = list.logs.entry(key.0.load(Ordering::Relaxed));
+        let (_, held) = entry.or_insert_with(|| (Weak::clone(partition), 0));
+        self.held.fetch_add(descriptors.saturating_sub(*held), Ordering::Relaxed);
+        *held = descriptors.max(*held);
+    }
+
+    /// Records that a log has closed its files.
+    pub(in crate::broker) fn remove(&self, key: &ListKey) {
+        let mut list = self.list.lock();
+        if let Some((_, held)) = list.logs.remove(&key.0.swap(0, Ordering::Relaxed)) {
+            self.held.fetch_sub(held, Ordering::Relaxed);
+            self.released.notify_all();
+        }
+    }
+
+    /// Closes the oldest logs if the budget is used up. Waits for no sync.
+    pub(in crate::broker) fn trim(&self) {
+        if self.is_full() {
+            self.close_down_to(self.budget / 4 * 3);
+        }
+    }
+
+    /// As [`Self::trim`], then waits briefly for the logs that had to be synced first. Blocks.
+    pub(in crate::broker) fn wait_for_budget(&self) {
+        self.trim();
+        if self.is_full() {
+            self.released.wait_while_for(&mut self.list.lock(), |_| self.is_full(), WAIT_MAX);
+        }
+    }
+
+    /// Closes every log that can be closed now.
+    pub(in crate::broker) fn close_idle(&self) {
+        self.close_down_to(0);
+    }
+
+    /// Runs `operation`, and again after closing idle logs if it found no descriptor. Blocks.
+    pub(in crate::broker) fn retry<T>(
+        &self,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        for _ in 1..ATTEMPTS_MAX {
+            match operation() {
+                Err(error) if is_out_of_descriptors(&error) => self.close_idle(),
+                result => return result,
+            }
+        }
+        operation()
+    }
+
+    fn is_full(&self) -> bool {
+        self.held.load(Ordering::Relaxed) >= self.budget
+    }
+
+    fn close_down_to(&self, target: usize) {
+        let (mut from, last) = (0, self.list.lock().last_key);
+        while self.held.load(Ordering::Relaxed) > target
+            && let Some((key, partition)) = self.first_from(from).filter(|(key, _)| *key <= last)
+        {
+            from = key + 1;
+            match partition {
+                Some(partition) => partition.close_files_or_queue_sync(),
+                None => self.remove(&ListKey(AtomicU64::new(key))),
+            }
+        }
+    }
+
+    fn first_from(&self, key: u64) -> Option<(u64, Option<Arc<Partition>>)> {
+        let list = self.list.lock();
+        list.logs.range(key..).next().map(|(key, (partition, _))| (*key, partition.upgrade()))
+    }
+}

@@ -1,0 +1,57 @@
+//! Checkpoint entries of one log directory that belong to no current log.
+//!
+//! Kafka's checkpoints are keyed by topic name, so the entries of a deleted topic would apply to a
+//! later topic of the same name. They are hidden in memory at once, and removed from disk before
+//! that successor gets a directory (see `checkpoints`).
+
+use std::collections::HashSet;
+
+use parking_lot::Mutex;
+
+use crate::types::TopicPartition;
+
+/// Shared by all threads; the lock is never held during I/O.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct StaleEntries(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Partitions whose entries, as read at startup, no longer apply.
+    hidden: HashSet<TopicPartition>,
+    /// Partitions that the checkpoint files may still list.
+    on_disk: HashSet<TopicPartition>,
+}
+
+impl StaleEntries {
+    /// Marks the entries of a partition as stale. True if no others were waiting for removal.
+    pub(in crate::broker) fn add(&self, partition: &TopicPartition) -> bool {
+        let on_disk = &mut self.0.lock().on_disk;
+        on_disk.insert(partition.clone()) && on_disk.len() == 1
+    }
+
+    /// Hides the entries that were read at startup.
+    pub(in crate::broker) fn hide(&self, partition: &TopicPartition) {
+        self.0.lock().hidden.insert(partition.clone());
+    }
+
+    pub(in crate::broker) fn is_hidden(&self, partition: &TopicPartition) -> bool {
+        self.0.lock().hidden.contains(partition)
+    }
+
+    pub(in crate::broker) fn is_on_disk(&self, partition: &TopicPartition) -> bool {
+        self.0.lock().on_disk.contains(partition)
+    }
+
+    pub(in crate::broker) fn on_disk(&self) -> Vec<TopicPartition> {
+        self.0.lock().on_disk.iter().cloned().collect()
+    }
+
+    /// All four checkpoints were written without these. True if others still wait for removal.
+    pub(in crate::broker) fn purged(&self, partitions: &[TopicPartition]) -> bool {
+        let on_disk = &mut self.0.lock().on_disk;
+        for partition in partitions {
+            on_disk.remove(partition);
+        }
+        !on_disk.is_empty()
+    }
+}
