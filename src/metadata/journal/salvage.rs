@@ -67,7 +67,7 @@ impl Salvage {
             snapshot_end,
             next: names.segments.first().map_or(snapshot_end, |first| snapshot_end.min(*first)),
             epoch: base.last_epoch,
-            previous_epoch: base.last_epoch,
+            previous_epoch: LeaderEpoch::new(0),
             transaction: None,
             findings: Vec::new(),
             lost: Vec::new(),
@@ -192,11 +192,9 @@ impl Reader {
         self.replay(batch).map_or_else(Verdict::Fatal, |()| Verdict::Good)
     }
 
-    /// The checksum does not cover the epoch. A start refuses one that falls; no record is lost.
+    /// The checksum does not cover the epoch. Loading rejects a decreasing epoch, also in
+    /// batches below the snapshot, which an interrupted repair leaves behind. No record is lost.
     fn note_falling_epoch(&mut self, epoch: LeaderEpoch) {
-        if self.next < self.snapshot_end {
-            return;
-        }
         let (previous, at) = (std::mem::replace(&mut self.previous_epoch, epoch), self.next);
         if epoch < previous {
             self.findings
