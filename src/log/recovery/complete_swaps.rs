@@ -45,20 +45,23 @@ pub(in crate::log) fn finish_replacements(
     Ok(names)
 }
 
-/// A segment's `.log` is renamed before its indexes. They must not outlive the `.log.deleted`, since
-/// an index without a `.log` is evidence of a lost segment.
+/// Completes deletions that were interrupted after the `.log` was renamed. Its indexes must not
+/// outlive the `.log.deleted`, since an index without a `.log` is evidence of a lost segment.
 fn remove_indexes_of_deleted(
     files: &dyn FileSystem,
     directory: &Path,
     names: &mut BTreeSet<String>,
 ) -> io::Result<()> {
-    // `<base>.log.deleted`, or `<base>.log.<number>.deleted` of a segment that the cleaner wrote.
-    let deleted_log = |name: &String| {
+    let interrupted_deletion = |name: &String| {
         let base = base_of(name).filter(|_| name.ends_with(DELETED_SUFFIX))?;
-        let log = file_name(base, FileKind::Log);
-        (name.starts_with(&log) && !names.contains(&log)).then_some(base)
+        let (log, index) = (file_name(base, FileKind::Log), file_name(base, FileKind::OffsetIndex));
+        // `.deleted`, or `.<number>.deleted` for a segment that the cleaner wrote.
+        let suffix = name.strip_prefix(&log)?;
+        // If this segment's index was renamed too, the other one belongs to its cleaned successor.
+        let has_successor = names.contains(&index) && names.contains(&format!("{index}{suffix}"));
+        (!names.contains(&log) && !has_successor).then_some(base)
     };
-    let deleted: BTreeSet<Offset> = names.iter().filter_map(deleted_log).collect();
+    let deleted: BTreeSet<Offset> = names.iter().filter_map(interrupted_deletion).collect();
     let goes = |name: &String| {
         is_segment_file(name) && base_of(name).is_some_and(|base| deleted.contains(&base))
     };
@@ -162,17 +165,37 @@ pub(in crate::log) fn base_of(name: &String) -> Option<Offset> {
     Some(base)
 }
 
-#[test]
-fn no_index_outlives_a_log_whose_deletion_has_begun() {
-    for suffix in ["log.deleted", "log.7.deleted"] {
-        let files = crate::env::Overlay::new(Arc::new(crate::env::Disk));
-        let directory = Path::new("/in-memory");
-        let names = [suffix, "index", "timeindex"].map(|suffix| format!("{:020}.{suffix}", 4));
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Disk, Overlay};
+
+    /// Which of these files of one segment remain, by extension.
+    fn remaining(extensions: &[&str]) -> Vec<String> {
+        let (files, directory) = (Overlay::new(Arc::new(Disk)), Path::new("/in-memory"));
+        let names: BTreeSet<_> = extensions.iter().map(|it| format!("{:020}.{it}", 4)).collect();
         files.create_dir_all(directory).unwrap();
         for name in &names {
             files.open(&directory.join(name), OpenMode::CreateNew).unwrap();
         }
-        let left = finish_replacements(&files, directory, names.into()).unwrap();
-        assert_eq!(left, BTreeSet::new(), "{suffix}");
+        let names = finish_replacements(&files, directory, names).unwrap();
+        names.iter().map(|name| name[21..].to_owned()).collect()
+    }
+
+    #[test]
+    fn no_index_outlives_a_log_whose_deletion_has_begun() {
+        for extensions in [
+            &["log.deleted", "index", "timeindex"][..],
+            &["log.7.deleted", "index", "timeindex"],
+            &["log.deleted", "index.deleted", "timeindex"],
+            &["log.deleted", "index.deleted", "log.7.deleted", "index", "timeindex"],
+        ] {
+            assert_eq!(remaining(extensions), [""; 0], "{extensions:?}");
+        }
+    }
+
+    #[test]
+    fn the_index_of_a_lost_cleaned_segment_is_kept_while_its_predecessor_awaits_deletion() {
+        assert_eq!(remaining(&["log.deleted", "index.deleted", "index"]), ["index"]);
     }
 }
