@@ -122,7 +122,10 @@ impl Surveyor<'_> {
         let mut position = 0;
         while let Some((at, cause)) = self.valid_batches(&file, position..len, next_base)? {
             let bad = examine(file.as_ref(), at..len, self.log_end)?;
-            if self.rules.is_torn(&bad, self.log_end, next_base) {
+            // A start may truncate synced records that are all deleted, but it may also resume from
+            // a snapshot after them and append, which turns them into damage in mid-log.
+            let was_synced = self.log_end < self.rules.synced_to() && !bad.looks_unwritten;
+            if !was_synced && self.rules.is_torn(&bad, self.log_end, next_base) {
                 return Ok(next_base == Some(self.log_end) && !bad.hides_valid_data());
             }
             position = bad.bytes.end;
