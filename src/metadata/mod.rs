@@ -13,6 +13,7 @@ mod lifecycle;
 mod opening;
 pub mod records;
 mod serving;
+mod size_limit;
 mod spare_maps;
 mod store;
 

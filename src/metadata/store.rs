@@ -22,6 +22,7 @@ use super::lifecycle::Node;
 use super::opening::{self, FoundMetadata, OpenMetadataError, Understood};
 use super::records::{Endpoint, MetadataRecord, transactions_supported};
 use super::serving::Serving;
+use super::size_limit::SizeLimit;
 use crate::env::{EntryKind, Env, is_no_room};
 use crate::storage::{DirectoryName, LogDirectory};
 use crate::types::{
@@ -187,6 +188,7 @@ pub struct MetadataStore {
     image: ArcSwap<Image>,
     /// Of the newest image.
     collisions: CollisionIndex,
+    size_limit: Mutex<SizeLimit>,
     queue: Mutex<Vec<Queued>>,
     writer: Mutex<Writer>,
     listeners: RwLock<Vec<ImageListener>>,
@@ -237,6 +239,7 @@ impl MetadataStore {
             snapshot_after_bytes: args.snapshot_after_bytes,
             collisions: CollisionIndex::of(&opened.image),
             image: ArcSwap::from_pointee(opened.image),
+            size_limit: Mutex::new(SizeLimit::NONE),
             queue: Mutex::new(Vec::new()),
             writer: Mutex::new(Writer {
                 journal: opened.journal,
@@ -253,6 +256,12 @@ impl MetadataStore {
         self.image.load_full()
     }
 
+    /// From now on, rejects changes that would grow the image beyond its share of a memory budget
+    /// of `budget_bytes`. Topics for which `is_exempt` holds can always be created.
+    pub(crate) fn limit_size(&self, budget_bytes: usize, is_exempt: fn(&str) -> bool) {
+        *self.size_limit.lock() = SizeLimit::new(&self.image(), budget_bytes, is_exempt);
+    }
+
     /// The topic names of the newest image, for the check of new ones.
     pub(crate) fn collisions(&self) -> &CollisionIndex {
         &self.collisions
@@ -267,6 +276,9 @@ impl MetadataStore {
     /// Creates topics in one journal append; one result per topic, in order. Blocks.
     pub fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<TopicId, MetadataError>> {
         let count = topics.len();
+        if let Err(full) = self.size_limit.lock().admit_topics(&self.image(), &topics) {
+            return fail_all(count, &full.into());
+        }
         let plan = move |planner: &mut Planner| {
             topics.into_iter().map(|topic| planner.create_topic(topic)).collect()
         };
@@ -289,12 +301,14 @@ impl MetadataStore {
         present: PartitionIndex,
         added: Vec<Vec<BrokerId>>,
     ) -> Result<(), MetadataError> {
+        self.size_limit.lock().admit_partitions(&self.image(), added.len())?;
         let plan = move |planner: &mut Planner| planner.create_partitions(topic, present, added);
         self.change(plan).map_err(MetadataError::Journal)?
     }
 
     /// Changes configs in one journal append. Blocks.
     pub fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), MetadataError> {
+        self.size_limit.lock().admit_configs(&self.image(), &changes)?;
         let plan = move |planner: &mut Planner| planner.change_configs(changes);
         self.change(plan).map_err(MetadataError::Journal)?
     }

@@ -62,6 +62,7 @@ impl Broker {
             Arc::clone(&args.env.clock),
             args.settings.log_flush_offset_checkpoint_interval_ms,
         );
+        args.metadata.limit_size(args.settings.memory_bytes, crate::broker::topics::is_internal);
         let image = args.metadata.image();
         let FoundPartitions { placement, moves: found_moves, absent } =
             start_directories(&mut args, &image, &agenda)?;

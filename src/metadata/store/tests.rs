@@ -66,3 +66,47 @@ fn what_was_changed_is_there_after_a_restart() {
     assert_eq!(overrides.get("retention.ms").map(String::as_str), Some("1000"));
     assert_eq!(node.store.allocate_producer_ids().unwrap().first, ProducerId::new(1000));
 }
+
+const BUDGET_BYTES: usize = 1 << 20;
+
+fn group_config(group: usize, value: Option<&str>) -> Vec<ConfigChange> {
+    vec![ConfigChange {
+        resource: ConfigResource::Group(format!("{group:020000}")),
+        key: "consumer.session.timeout.ms".to_owned(),
+        value: value.map(str::to_owned),
+    }]
+}
+
+#[test]
+fn dynamic_configs_stop_growing_at_their_limit_but_can_be_changed_and_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let Node { store, _directory } = open(root.path());
+    store.limit_size(BUDGET_BYTES, |_| false);
+    let set = |group, value| store.change_configs(group_config(group, value));
+    let stored = (0..100).take_while(|group| set(*group, Some("50000")).is_ok()).count();
+    assert!(stored > 0 && stored * 20_000 <= BUDGET_BYTES / 2, "{stored} groups");
+    let error = set(stored, Some("50000")).unwrap_err().to_string();
+    assert!(error.contains("dynamic configs") && error.contains("highwater.memory.bytes"));
+    assert_eq!(store.image().configs.len(), stored);
+
+    set(0, Some("60000")).unwrap();
+    set(0, None).unwrap();
+    set(stored, Some("50000")).unwrap();
+}
+
+#[test]
+fn topics_and_partitions_stop_growing_at_their_limit_except_for_exempt_topics() {
+    let root = tempfile::tempdir().unwrap();
+    let Node { store, _directory } = open(root.path());
+    store.limit_size(BUDGET_BYTES, |name| name == "internal");
+    let create = |name, partitions| store.create_topics(vec![topic(name, partitions)]).remove(0);
+    let first = create("first", 3_000).unwrap();
+    assert!(create("second", 3_000).unwrap_err().to_string().contains("topics and partitions"));
+    let added = vec![vec![NODE]; 3_000];
+    assert!(store.create_partitions(first, PartitionIndex::new(3_000), added).is_err());
+    assert_eq!(store.image().partition_count, 3_000);
+
+    store.delete_topics(vec![TopicRef::Id(first)]).remove(0).unwrap();
+    create("second", 3_000).unwrap();
+    create("internal", 3_000).unwrap();
+}
