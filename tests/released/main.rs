@@ -4,7 +4,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "runs the binary on real files")]
 
-#[path = "../app/process.rs"]
+#[path = "../support/process.rs"]
 #[allow(dead_code, reason = "shared with other tests")]
 mod process;
 mod public_api;

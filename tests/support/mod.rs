@@ -1,6 +1,7 @@
 //! What several integration tests share.
 #![allow(dead_code, missing_docs, reason = "each test uses a part of it")]
 
+pub mod allocator;
 pub mod batches;
 pub mod broker;
 pub mod consumer;
@@ -10,10 +11,13 @@ pub mod faulty_files;
 pub mod golden;
 pub mod group_requests;
 pub mod groups;
+pub mod isolation;
 pub mod logs;
 pub mod metadata_logs;
+pub mod process;
 pub mod raw;
 pub mod serving;
 pub mod simulated_disk;
 pub mod strict_check;
+pub mod tier;
 pub mod transactions;

@@ -9,9 +9,9 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
+use crate::id_mapping::Translation;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
-use crate::translation::Translation;
 
 const STEPS: &[u8] = include_bytes!("../golden/admin/steps.jsonl.gz");
 

@@ -1,7 +1,9 @@
 //! How much memory the process holds: the tests of bad input look at it.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crate::support::allocator::PerThread;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting {
@@ -16,20 +18,6 @@ struct Counting {
     largest: AtomicUsize,
     peak: AtomicUsize,
     total: AtomicUsize,
-}
-
-/// True in a process that runs only the test whose name begins with `test`, so that all memory is
-/// that test's. Elsewhere it runs such a process, and is false once that has passed.
-pub(crate) fn is_isolated(test: &str) -> bool {
-    const ISOLATED: &str = "ISOLATED_WIRE_TEST";
-    if std::env::var_os(ISOLATED).is_some() {
-        return true;
-    }
-    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    let output = command.arg(test).env(ISOLATED, "1").output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
-    false
 }
 
 /// Starts a new measurement of [`peak_bytes`]; returns the bytes allocated now.
@@ -59,7 +47,7 @@ pub(crate) fn largest_bytes() -> usize {
     ALLOCATOR.largest.load(Ordering::Relaxed)
 }
 
-// SAFETY: every call goes to the system's allocator unchanged.
+// SAFETY: every call goes to `PerThread` unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let before = self.live.fetch_add(layout.size(), Ordering::Relaxed);
@@ -67,12 +55,12 @@ unsafe impl GlobalAlloc for Counting {
         self.total.fetch_add(layout.size(), Ordering::Relaxed);
         self.largest.fetch_max(layout.size(), Ordering::Relaxed);
         // SAFETY: the caller's promises are those that the system asks for.
-        unsafe { System.alloc(layout) }
+        unsafe { PerThread.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         self.live.fetch_sub(layout.size(), Ordering::Relaxed);
         // SAFETY: as above.
-        unsafe { System.dealloc(pointer, layout) }
+        unsafe { PerThread.dealloc(pointer, layout) }
     }
 }

@@ -7,7 +7,7 @@ use highwater::app::{Running, StartArgs, start};
 use highwater::config::{BrokerSettings, Listener, Sources, load};
 use highwater::env::Env;
 
-use crate::data_directories::DataDirectories;
+use crate::support::data_directories::DataDirectories;
 
 /// A running broker; its directory goes away with it.
 pub(crate) struct TestBroker {

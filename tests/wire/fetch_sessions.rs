@@ -12,12 +12,13 @@ use kafka_protocol::messages::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::allocations::{allocated_bytes, is_isolated, live_bytes};
+use crate::allocations::{allocated_bytes, live_bytes};
 use crate::calls::{DELETE_RECORDS, FETCH, PRODUCE, Session, call};
 use crate::fetch::{asked, request};
 use crate::peer::Peer;
 use crate::pipelining::topic_name;
 use crate::records::batch;
+use crate::support::isolation::is_isolated;
 use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 
 const DELETE_TOPICS: i16 = 20;
@@ -185,7 +186,7 @@ async fn nothing_of_a_deleted_topic_applies_to_its_successor() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_stay_within_their_pool_and_further_clients_are_served_without() {
     const BUDGET_BYTES: usize = 24 << 20;
-    if !is_isolated("fetch_sessions::sessions_stay_within_their_pool") {
+    if !is_isolated() {
         return;
     }
     let mut session = Session::start_with(|settings| settings.memory_bytes = BUDGET_BYTES).await;
@@ -224,7 +225,7 @@ async fn cost_beside(idle: i32, rounds: i64, meter: fn() -> usize) -> usize {
 /// Reading a partition, or registering a wait with it, allocates; so allocations count both.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incremental_fetch_costs_the_same_beside_ten_times_the_idle_partitions() {
-    if !is_isolated("fetch_sessions::an_incremental_fetch_costs_the_same") {
+    if !is_isolated() {
         return;
     }
     let few = cost_beside(1_000, 20, allocated_bytes).await;

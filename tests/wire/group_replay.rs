@@ -14,8 +14,8 @@ use kafka_protocol::protocol::Decodable;
 
 use crate::calls::Session;
 use crate::captures::{self, Capture};
+use crate::id_mapping::Translation;
 use crate::peer::Peer;
-use crate::translation::Translation;
 
 const METADATA: i16 = 3;
 const OFFSET_FETCH: i16 = 9;

@@ -17,10 +17,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::calls::Session;
-use crate::data_directories::DataDirectories;
 use crate::operator;
 use crate::pipelining::topic_name;
 use crate::records::batch;
+use crate::support::data_directories::DataDirectories;
 
 const ALTER_REPLICA_LOG_DIRS: i16 = 34;
 const DESCRIBE_LOG_DIRS: i16 = 35;

@@ -8,9 +8,11 @@
     reason = "a test may panic, and plays the machine and the operator"
 )]
 
+#[path = "../support/mod.rs"]
+mod support;
+
 mod admin;
 mod allocations;
-mod answered_once;
 mod bad_input;
 mod broker;
 mod calls;
@@ -22,40 +24,38 @@ mod connections;
 mod consumer;
 mod consumer_groups;
 mod damaged_logs;
-#[path = "../support/data_directories.rs"]
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod data_directories;
+mod deduplication;
+mod edge_cases;
+mod empty_partition_lists;
 mod fetch;
 mod fetch_sessions;
+mod fuzz;
 mod group_admin;
 mod group_cli;
 mod group_offsets;
 mod group_replay;
 mod groups;
 mod guard;
+mod id_mapping;
 mod init_producer_id;
+mod invalid_group_requests;
 mod isolation;
 mod lifted;
 mod log_dirs;
 mod member;
-mod memory;
 mod messages;
 mod new_versions;
-mod odd;
 mod offsets;
 mod operator;
 mod peer;
 mod pipelining;
 mod produce;
-mod produce_order;
+mod produce_error_precedence;
 mod recording;
 mod records;
-mod refusals;
 mod replay;
 mod request_memory;
-#[path = "../support/strict_check.rs"]
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod strict_check;
+mod response_memory;
 mod synthetic;
 mod topic_ids;
 mod topics;
@@ -63,9 +63,7 @@ mod transaction_cli;
 mod transaction_order;
 mod transactional;
 mod transactions;
-mod translation;
 mod txn_markers;
 mod txn_offsets;
-mod unasked;
-mod unwritten;
+mod unwritten_partitions;
 mod versions;

@@ -7,13 +7,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::answered_once::without_repeats;
 use crate::broker::TestBroker;
+use crate::deduplication::without_repeats;
+use crate::id_mapping::Translation;
 use crate::lifted::{API_VERSIONS, DELETE_GROUPS, DESCRIBE_LOG_DIRS, DeletedGroups, LogDirs};
 use crate::messages;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
-use crate::translation::Translation;
 
 const STEPS: &[u8] = include_bytes!("../golden/versions/steps.jsonl.gz");
 

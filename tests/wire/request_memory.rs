@@ -16,12 +16,13 @@ use kafka_protocol::messages::{
 };
 use tokio::io::AsyncReadExt;
 
-use crate::allocations::{is_isolated, peak_bytes, reset_peak};
+use crate::allocations::{peak_bytes, reset_peak};
 use crate::broker::{TestBroker, given};
 use crate::calls::Session;
 use crate::member::text;
 use crate::peer::{Peer, framed, request};
 use crate::pipelining::topic_name;
+use crate::support::isolation::is_isolated;
 use crate::synthetic::layout;
 use crate::transactional::Producer;
 
@@ -178,7 +179,7 @@ async fn with_large_state(memory_bytes: usize) -> Session {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_of_any_api_takes_more_memory_than_the_budget() {
-    if !is_isolated("request_memory::no_request_of_any_api") {
+    if !is_isolated() {
         return;
     }
     let mut session = with_large_state(BUDGET_BYTES).await;

@@ -19,10 +19,10 @@ use kafka_protocol::messages::{
 
 use crate::broker::TestBroker;
 use crate::calls::{FETCH, PRODUCE, Session, call, produce_request};
-use crate::data_directories::DataDirectories;
 use crate::peer::Peer;
 use crate::pipelining::topic_name;
 use crate::records::batch;
+use crate::support::data_directories::DataDirectories;
 
 const METADATA: i16 = 3;
 const CREATE_TOPICS: i16 = 19;

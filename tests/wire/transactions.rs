@@ -12,9 +12,9 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
+use crate::id_mapping::Translation;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded};
-use crate::translation::Translation;
 use crate::txn_offsets;
 
 const STEPS: &[u8] = include_bytes!("../golden/transactions/steps.jsonl.gz");

@@ -1,0 +1,24 @@
+//! The use cases of a whole broker within the process of the test.
+
+mod cleaning;
+mod consumer_lag;
+mod coordinator_limits;
+mod descriptor_exhaustion;
+mod directory_moves;
+mod disk_full;
+mod file_descriptors;
+mod golden_groups;
+mod golden_transactions;
+mod group_transactions;
+mod log_dirs;
+mod missing_logs;
+mod produce_fetch;
+mod producer_memory;
+mod recovery;
+mod recreated_topics;
+mod retention;
+mod shutdown;
+mod topic_deletion;
+mod topic_scaling;
+mod transaction_cleaning;
+mod transactions;

@@ -1,0 +1,70 @@
+//! A change of one topic costs the same however many others there are. The measure is the bytes
+//! that it allocates, which any copy of a map or list of all topics shows up in.
+
+use highwater::app::{self, StartArgs};
+use highwater::broker::Broker;
+use highwater::broker::configs::{
+    AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName, ResourceType,
+};
+use highwater::broker::topics::{
+    CreatePartitions, CreateTopicError, CreateTopics, CreatedTopic, Mode, TopicGrowth, TopicSpec,
+    TopicToDelete,
+};
+use highwater::config::{Sources, load};
+use highwater::env::Env;
+use highwater::types::TopicId;
+
+use crate::support::allocator::allocated_bytes;
+use crate::support::data_directories::DataDirectories;
+
+fn create(
+    broker: &Broker,
+    names: impl IntoIterator<Item = String>,
+) -> Result<Vec<CreatedTopic>, CreateTopicError> {
+    let configs = vec![("retention.ms".to_owned(), Some("1000".to_owned()))];
+    let spec =
+        |name: String| TopicSpec { configs: configs.clone(), ..TopicSpec::with_defaults(&name) };
+    let request = CreateTopics { topics: names.into_iter().map(spec).collect(), mode: Mode::Apply };
+    broker.create_topics(request).into_iter().map(|outcome| outcome.result).collect()
+}
+
+/// Creates, grows, reconfigures and deletes one topic; returns the bytes that took.
+fn life_cycle(broker: &Broker) -> usize {
+    let (name, mode) = ("tenant.new".to_owned(), Mode::Apply);
+    // A slow reader, such as a Metadata request for all topics.
+    let _held = broker.metadata.image();
+    let before = allocated_bytes();
+    create(broker, [name.clone()]).unwrap();
+    let collision = create(broker, ["tenant_new".to_owned()]);
+    assert!(matches!(collision, Err(CreateTopicError::Collides { .. })));
+    let topics = vec![TopicGrowth { name: name.clone(), count: 3, assignments: None }];
+    assert!(broker.create_partitions(CreatePartitions { topics, mode })[0].result.is_ok());
+    let set = ("retention.ms".to_owned(), ConfigOperation::Set(Some("5".to_owned())));
+    let resource = ResourceName { kind: ResourceType::Topic, name: name.clone() };
+    let resources = vec![ResourceChange { resource, change: KeyChange::Incremental(vec![set]) }];
+    assert!(broker.alter_configs(AlterConfigs { resources, mode })[0].result.is_ok());
+    let deleted = broker.delete_topics(vec![TopicToDelete { name: Some(name), id: TopicId::ZERO }]);
+    assert!(deleted[0].result.is_ok());
+    allocated_bytes() - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changing_a_topic_beside_3000_others_costs_what_it_does_beside_300() {
+    let directories = DataDirectories::several(2);
+    let paths: Vec<_> = directories.paths().iter().map(|p| p.display().to_string()).collect();
+    let flags = vec![
+        ("log.dirs".to_owned(), paths.join(",")),
+        ("listeners".to_owned(), "PLAINTEXT://127.0.0.1:0".to_owned()),
+    ];
+    let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    let running = app::start(StartArgs { env: Env::system(), settings }).await.unwrap();
+    let broker = running.broker();
+    let [few, many] = [0..300, 300..3000].map(|numbers| {
+        create(broker, numbers.map(|number| format!("tenant-{number}.events"))).unwrap();
+        // The first changes after a bulk creation copy the maps once.
+        (0..5).map(|_| life_cycle(broker)).min().unwrap()
+    });
+    assert!(many < few + few / 10, "{few} bytes beside 300 topics, {many} beside 3000");
+    create(broker, ["tenant_new".to_owned()]).expect("a deleted name collides with nothing");
+    running.stop().await.unwrap();
+}

@@ -1,0 +1,20 @@
+//! The engine of one partition: against models, against what Apache Kafka wrote, and under power cuts.
+
+mod append;
+mod compaction;
+mod compaction_limits;
+mod crash;
+mod damage;
+mod directory;
+mod future_log;
+mod golden_batches;
+mod golden_compaction;
+mod golden_logs;
+mod index_damage;
+mod lost_checkpoints;
+mod lost_transaction_index;
+mod model;
+mod read_only_recovery;
+mod recovery_point;
+mod transaction_model;
+mod transactions;

@@ -1,0 +1,22 @@
+//! The storage engine and the broker, called through their Rust API inside the test process.
+
+#![allow(
+    missing_docs,
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    reason = "tests panic, print, and use real files, threads and clocks"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod broker;
+mod coordinator_memory;
+mod faults;
+mod log;
+mod metadata;
+mod takeover;
+
+#[global_allocator]
+static ALLOCATOR: support::allocator::PerThread = support::allocator::PerThread;

@@ -1,0 +1,236 @@
+//! Log directories that are large, linked, incomplete or damaged, and unusual destinations.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::time::{Duration, UNIX_EPOCH};
+
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
+use highwater::types::{Offset, Timestamp};
+use tempfile::TempDir;
+
+use super::{Golden, assert_same, fail, highwater, kill_after, large, succeed, text};
+use crate::support::serving;
+
+const FIRST_SEGMENT: &str = "00000000000000000000.log";
+const LOG_STARTS: &str = "log-start-offset-checkpoint";
+
+/// A directory of Kafka's, with a place for its archive and for the restored copy.
+struct Case {
+    golden: Golden,
+    work: TempDir,
+    archive: PathBuf,
+    restored: PathBuf,
+}
+
+impl Case {
+    fn new() -> Self {
+        let work = TempDir::new().expect("a directory");
+        let (archive, restored) = (work.path().join("a.tar.zst"), work.path().join("restored"));
+        Self { golden: Golden::unpack("clean-4.4", "data.tar.gz"), work, archive, restored }
+    }
+
+    fn backup<'a>(&'a self, options: &[&'a str]) -> Vec<&'a str> {
+        [&["backup", text(&self.archive), "--data-dir", text(self.golden.root())], options].concat()
+    }
+
+    /// Adds a segment of one record to `plain-0`, which ends at offset 12.
+    fn add_segment(&self, base: i64) {
+        let template = BatchTemplate { base_offset: Offset::new(base), ..Default::default() };
+        let mut batch = BatchBuilder::new(template);
+        batch.append(Timestamp::new(1), None, Some(b"value"));
+        let path = self.golden.directory("plain-0").join(format!("{base:020}.log"));
+        fs::write(path, batch.build().expect("memory")).expect("written");
+    }
+
+    fn restore(&self) -> Vec<&str> {
+        vec!["restore", text(&self.archive), "--data-dir", text(&self.restored)]
+    }
+}
+
+/// Runs the binary after a shell command that sets a limit.
+fn limited(limit: &str, arguments: &[&str]) -> Output {
+    let script = format!("{limit}; exec \"$0\" \"$@\"");
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_highwater")]).args(arguments);
+    shell.output().expect("it runs")
+}
+
+#[test]
+fn more_segments_than_descriptors_are_backed_up_and_restored() {
+    let case = Case::new();
+    (100..400).for_each(|base| case.add_segment(base));
+    for arguments in [case.backup(&["--strict"]), case.restore()] {
+        let ended = limited("ulimit -n 48", &arguments);
+        assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+    }
+    assert_same(case.golden.root(), &case.restored);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_was_once_compacted_keeps_the_segments_behind_its_gaps() {
+    let case = Case::new();
+    [100, 200].into_iter().for_each(|base| case.add_segment(base));
+    succeed(&case.backup(&[]));
+    succeed(&case.restore());
+    let running = serving::serve(&case.restored).await;
+    assert_eq!(serving::open_all(&running), [""; 0]);
+    running.stop().await.expect("a clean stop");
+    for base in [0, 100, 200] {
+        let log = format!("plain-0/{base:020}.log");
+        let read = |root: &std::path::Path| fs::read(root.join(&log)).expect(&log);
+        assert_eq!(read(&case.restored), read(case.golden.root()));
+    }
+}
+
+#[test]
+fn a_zeroed_sector_in_any_segment_of_a_restored_log_is_damage_and_no_torn_tail() {
+    for is_last in [true, false] {
+        let case = Case::new();
+        let segment = case.golden.directory("plain-0").join(FIRST_SEGMENT);
+        let mut bytes = fs::read(&segment).expect("there");
+        bytes[..80].fill(0);
+        fs::write(segment, bytes).expect("written");
+        if !is_last {
+            case.add_segment(12);
+        }
+        succeed(&case.backup(&[]));
+        succeed(&case.restore());
+        let shown = highwater(&["repair", text(&case.restored)]).stdout;
+        let shown = String::from_utf8(shown).expect("text");
+        assert!(shown.contains("plain-0") && shown.contains("Damaged logs: 1."), "{shown}");
+    }
+}
+
+#[test]
+fn a_linked_partition_is_followed_and_a_link_without_a_target_is_refused() {
+    let case = Case::new();
+    let (link, target) = (case.golden.directory("plain-0"), case.work.path().join("elsewhere"));
+    fs::rename(&link, case.work.path().join("unmounted")).expect("moved");
+    symlink(&target, &link).expect("linked");
+    fs::remove_file(case.golden.directory("recovery-point-offset-checkpoint")).expect("there");
+    fs::remove_file(case.golden.directory("replication-offset-checkpoint")).expect("there");
+    assert!(fail(&case.backup(&[])).contains("plain-0"));
+    fs::rename(case.work.path().join("unmounted"), &target).expect("moved");
+    succeed(&case.backup(&["--strict"]));
+    succeed(&case.restore());
+    assert_same(case.golden.root(), &case.restored);
+}
+
+#[test]
+fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
+    let case = Case::new();
+    fs::remove_dir_all(case.golden.directory("three-1")).expect("there");
+    // It has never had a record.
+    fs::remove_dir_all(case.golden.directory("empty-0")).expect("there");
+    let said = fail(&case.backup(&[]));
+    assert!(said.contains("1 partition") && said.contains("three-1"), "{said}");
+    assert!(said.contains("--incomplete") && !case.archive.exists(), "{said}");
+    for arguments in [case.backup(&["--incomplete"]), case.restore()] {
+        let said = succeed(&arguments);
+        assert!(said.contains("three-1: the partition directory is missing"), "{said}");
+    }
+}
+
+#[test]
+fn a_partition_that_only_the_brokers_manifest_names_is_missed_too() {
+    let case = Case::new();
+    let directory = case.golden.directory("empty-0");
+    let identity = fs::read_to_string(directory.join("partition.metadata")).expect("there");
+    let entry = format!("1 {} empty 0", identity.trim().rsplit(' ').next().expect("an id"));
+    let line = format!("{entry} {:08x}\n", crc32c::crc32c(entry.as_bytes()));
+    fs::write(case.golden.directory("highwater-partition-manifest"), line).expect("written");
+    fs::remove_file(directory.join(FIRST_SEGMENT)).expect("there");
+    assert!(fail(&case.backup(&[])).contains("empty-0"));
+}
+
+#[test]
+fn damaged_logs_are_copied_as_they_are_and_named() {
+    let case = Case::new();
+    let flipped = case.golden.directory("plain-0").join(FIRST_SEGMENT);
+    let mut bytes = fs::read(&flipped).expect("there");
+    bytes[70] ^= 1;
+    fs::write(flipped, bytes).expect("written");
+    fs::write(case.golden.directory("three-0").join(FIRST_SEGMENT), b"").expect("written");
+    let segments = fs::read_dir(case.golden.directory("segments-0")).expect("there");
+    let mut segments: Vec<PathBuf> = segments.map(|entry| entry.expect("one").path()).collect();
+    segments.retain(|path| text(path).ends_with(".log"));
+    segments.sort();
+    fs::remove_file(&segments[1]).expect("there");
+    let strict = highwater(&case.backup(&["--strict"]));
+    assert_eq!(strict.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&strict.stdout).contains("INCOMPLETE: 3 files"));
+    for said in [String::from_utf8(strict.stderr).expect("text"), succeed(&case.restore())] {
+        assert!(
+            said.contains(&format!("plain-0/{FIRST_SEGMENT}: invalid batch at byte 0")),
+            "{said}"
+        );
+        assert!(said.contains("ends at offset 0, but was synced up to 12"), "{said}");
+        assert!(said.contains("the segment is missing"), "{said}");
+    }
+    assert_same(case.golden.root(), &case.restored);
+}
+
+#[test]
+fn log_start_offsets_from_before_a_topic_was_created_are_left_out() {
+    let case = Case::new();
+    let file = fs::File::open(case.golden.directory(LOG_STARTS)).expect("there");
+    file.set_modified(UNIX_EPOCH + Duration::from_secs(1_700_000_000)).expect("set");
+    succeed(&case.backup(&[]));
+    succeed(&case.restore());
+    assert_eq!(fs::read_to_string(case.restored.join(LOG_STARTS)).expect("there"), "0\n0\n");
+}
+
+#[test]
+fn the_log_of_a_deleted_topic_is_left_out_with_its_log_start_offset() {
+    let case = Case::new();
+    let other_topic = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAZg";
+    let path = case.golden.directory("trimmed-0").join("partition.metadata");
+    fs::write(path, other_topic).expect("written");
+    succeed(&case.backup(&["--incomplete"]));
+    succeed(&case.restore());
+    assert!(!case.restored.join("trimmed-0").exists());
+    let starts = fs::read_to_string(case.restored.join(LOG_STARTS)).expect("there");
+    assert_eq!(starts, "0\n1\ncompact-delete 0 5\n");
+}
+
+#[test]
+fn a_configuration_with_an_authorizer_still_names_the_directories() {
+    let case = Case::new();
+    let config = case.work.path().join("server.properties");
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    fs::write(&config, format!("log.dirs={}\n{authorizer}\n", text(case.golden.root())))
+        .expect("written");
+    succeed(&["backup", text(&case.archive), "--config", text(&config)]);
+}
+
+#[test]
+fn only_the_owner_can_read_an_archive_and_its_partial_files() {
+    let mode = |path: PathBuf| fs::metadata(path).expect("there").permissions().mode() & 0o777;
+    let case = Case::new();
+    assert!(limited("umask 0", &case.backup(&[])).status.success());
+    assert_eq!(mode(case.archive.clone()), 0o600);
+    let case = Case { golden: large(), ..Case::new() };
+    kill_after(&case.backup(&[]), 1);
+    for name in ["a.tar.zst.partial", "a.tar.zst.progress"] {
+        assert_eq!(mode(case.work.path().join(name)), 0o600, "{name}");
+    }
+}
+
+#[test]
+fn an_archive_from_standard_output_is_restored_onto_a_new_volume() {
+    let case = Case::new();
+    let streamed = highwater(&["backup", "-", "--data-dir", text(case.golden.root())]);
+    assert!(streamed.status.success());
+    assert!(String::from_utf8_lossy(&streamed.stderr).contains("43 partitions"));
+    fs::write(&case.archive, streamed.stdout).expect("written");
+    let found = case.restored.join("lost+found/#12");
+    fs::create_dir_all(case.restored.join("lost+found")).expect("created");
+    fs::write(&found, b"from fsck").expect("written");
+    succeed(&case.restore());
+    assert_same(case.golden.root(), &case.restored);
+    assert!(found.exists());
+    assert_eq!(highwater(&["restore", "-", "--check"]).status.code(), Some(2));
+}

@@ -1,0 +1,214 @@
+//! `highwater produce` and `consume` as processes, with input as people save it.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use serde_json::{Value, json};
+
+use crate::support::data_directories::DataDirectories;
+use crate::support::process::Process;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
+
+/// A broker, and the commands that talk to it.
+struct Console {
+    process: Process,
+    _directory: DataDirectories,
+}
+
+struct Ended {
+    code: Option<i32>,
+    out: String,
+    error: String,
+}
+
+fn spawn(words: &str, address: &str) -> Child {
+    let mut command = Command::new(BINARY);
+    command.args(words.split(' ')).args(["--broker", address]);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+fn run(words: &str, address: &str, input: &[u8]) -> Ended {
+    let mut child = spawn(words, address);
+    // A command that fails does not read all of it.
+    let _ = child.stdin.take().unwrap().write_all(input);
+    let output = child.wait_with_output().unwrap();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    Ended { code: output.status.code(), out: text(&output.stdout), error: text(&output.stderr) }
+}
+
+impl Console {
+    fn start(variables: &[(&str, &str)]) -> Self {
+        let directory = DataDirectories::one();
+        Self { process: Process::start(directory.path(), variables), _directory: directory }
+    }
+
+    fn run(&self, words: &str, input: &[u8]) -> Ended {
+        run(words, &self.process.address().to_string(), input)
+    }
+
+    #[track_caller]
+    fn succeed(&self, words: &str, input: &[u8]) -> Ended {
+        let ended = self.run(words, input);
+        assert_eq!(ended.code, Some(0), "{words}: {}", ended.error);
+        ended
+    }
+
+    #[track_caller]
+    fn fail(&self, words: &str, input: &[u8]) -> String {
+        let ended = self.run(words, input);
+        assert_eq!(ended.code, Some(1), "{words}: {}", ended.out);
+        ended.error
+    }
+
+    /// Two fields of each record.
+    fn records(&self, topic: &str, fields: [&str; 2]) -> Value {
+        let out = self.succeed(&format!("consume {topic} --json"), b"").out;
+        let records = out.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        records.map(|record| json!(fields.map(|field| &record[field]))).collect()
+    }
+}
+
+#[test]
+fn input_gives_the_same_records_however_it_was_saved() {
+    let console = Console::start(&[]);
+    let utf_16 = "\u{feff}k\ta\r\nl\tNULL\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    let inputs: [&[u8]; 4] = [
+        b"k\ta\nl\tNULL\n\n",
+        b"\xef\xbb\xbfk\ta\r\n \r\nl\tNULL",
+        b"k\ta\rl\tNULL\r",
+        &utf_16.collect::<Vec<u8>>(),
+    ];
+    for (topic, input) in inputs.iter().enumerate() {
+        console.succeed(&format!(r"produce t{topic} -k \t --null NULL"), input);
+        let records = console.records(&format!("t{topic}"), ["key", "value"]);
+        assert_eq!(records, json!([["k", "a"], ["l", null]]), "{input:?}");
+    }
+}
+
+#[test]
+fn spacing_and_other_bytes_are_kept_with_a_warning_unless_a_flag_decides() {
+    let console = Console::start(&[]);
+    let warned = console.succeed("produce kept", b"a \n\ncaf\xe9\n").error;
+    for part in ["line 1 has whitespace", "line 2 is empty", "line 3 is not UTF-8"] {
+        assert!(warned.contains(part), "{warned}");
+    }
+    let records = console.records("kept", ["value", "valueBase64"]);
+    assert_eq!(records, json!([["a ", null], ["", null], ["caf\u{fffd}", "Y2Fm6Q=="]]));
+    console.succeed("produce trimmed -k : --trim --null NULL", b" k : NULL \n\n");
+    assert_eq!(console.records("trimmed", ["key", "value"]), json!([["k", null]]));
+    assert_eq!(console.succeed("produce raw --raw", b"\xff\xfe\r\n").out, "1 record to raw\n");
+    assert_eq!(console.records("raw", ["topic", "valueBase64"]), json!([["raw", "//4N"]]));
+}
+
+#[test]
+fn all_lines_before_a_refused_one_are_written_and_counted() {
+    let console = Console::start(&[]);
+    console.succeed("topic create t --partitions 3 --set max.message.bytes=1000", b"");
+    let large = format!("c:{}", "x".repeat(1000));
+    for (round, (line, cause)) in
+        [("nokey", "line 3 has no ':'"), (&large, "max.message.bytes")].into_iter().enumerate()
+    {
+        let said = console.fail("produce t -k :", format!("a:1\nb:2\n{line}\nd:4\n").as_bytes());
+        assert!(said.contains(cause), "{said}");
+        assert!(said.contains("2 records to t, every line before line 3"), "{said}");
+        assert_eq!(console.succeed("consume t", b"").out.lines().count(), 2 * (round + 1));
+    }
+}
+
+#[test]
+fn batches_keep_to_the_limit_of_the_topic() {
+    let console = Console::start(&[("KAFKA_MESSAGE_MAX_BYTES", "4096")]);
+    let lines: String = (0..3000).map(|number| format!("line {number}\n")).collect();
+    assert_eq!(console.succeed("produce t", lines.as_bytes()).out, "3000 records to t\n");
+    assert_eq!(console.succeed("consume t", b"").out, lines);
+    console.succeed("produce unacknowledged --acks 0", lines.as_bytes());
+    assert_eq!(console.succeed("consume unacknowledged --follow --max 3000", b"").out, lines);
+}
+
+#[test]
+fn lines_without_a_key_go_to_all_partitions_from_a_random_one_on() {
+    let console = Console::start(&[("KAFKA_NUM_PARTITIONS", "6")]);
+    console.succeed("produce many", "x\n".repeat(12).as_bytes());
+    let printed = console.succeed("consume many --print partition --separator =", b"").out;
+    assert_eq!(printed, (0..6).map(|at| format!("{at}=x\n").repeat(2)).collect::<String>());
+    // All in one partition has a chance of 1 in 6^13.
+    (0..14).for_each(|_| drop(console.succeed("produce single", b"x\n")));
+    let printed = console.succeed("consume single --print partition", b"").out;
+    assert_ne!(printed.lines().next(), printed.lines().last());
+}
+
+#[test]
+fn a_missing_topic_and_an_offset_out_of_range_are_named() {
+    let console = Console::start(&[("KAFKA_AUTO_CREATE_TOPICS_ENABLE", "false")]);
+    for words in ["produce typo", "produce typo --no-create", "consume typo"] {
+        let said = console.fail(words, b"x\n");
+        assert!(said.contains("topic typo: no such topic"), "{said}");
+    }
+    console.succeed("topic create t", b"");
+    console.succeed("produce t", b"x\n");
+    assert!(console.fail("consume t --from 2", b"").contains("t-0 ends at 1"));
+    assert_eq!(console.succeed("consume t --from 1", b"").out, "");
+}
+
+#[test]
+fn the_first_broker_of_a_list_that_responds_is_used() {
+    let console = Console::start(&[]);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let list =
+        format!("{}, PLAINTEXT://{}", silent.local_addr().unwrap(), console.process.address());
+    assert_eq!(run("topic create t --timeout 1", &list, b"").out, "created t\n");
+}
+
+#[test]
+fn only_committed_records_are_shown_unless_the_others_are_asked_for() {
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    let console = Console::start(&[]);
+    console.succeed("topic create t", b"");
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", console.process.address().to_string());
+    let producer: BaseProducer = config.set("transactional.id", "a\nb\x1b[2J").create().unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    for value in ["first", "aborted", "second", "open"] {
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::<str, str>::to("t").payload(value)).unwrap();
+        producer.flush(TIMEOUT).unwrap();
+        match value {
+            "aborted" => producer.abort_transaction(TIMEOUT).unwrap(),
+            "open" => {}
+            _ => producer.commit_transaction(TIMEOUT).unwrap(),
+        }
+    }
+    let committed = console.succeed("consume t", b"");
+    assert_eq!(committed.out, "first\nsecond\n");
+    assert!(committed.error.contains("open transaction at offset 6"), "{}", committed.error);
+    let all = console.succeed("consume t --isolation read_uncommitted", b"").out;
+    assert_eq!(all, "first\naborted\nsecond\nopen\n");
+    for words in ["txn list", "txn describe a\nb\x1b[2J"] {
+        assert!(console.succeed(words, b"").out.contains(r"a\nb\u{1b}[2J"), "{words}");
+    }
+}
+
+#[test]
+fn following_goes_on_after_a_restart_of_the_broker() {
+    let directory = DataDirectories::one();
+    // Below the range of outgoing connections, so that nothing takes it while the broker is down.
+    let port = (24_700..24_800).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    let address = format!("127.0.0.1:{}", port.unwrap());
+    let broker = Process::start_on(directory.path(), &address);
+    run("produce t", &address, b"before\n");
+    let mut consumer = spawn("consume t --follow --max 2", &address);
+    let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().as_deref(), Some("before"));
+    drop(broker);
+    let mut notes = BufReader::new(consumer.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(notes.next().unwrap().ends_with("reconnecting"));
+    let _broker = Process::start_on(directory.path(), &address);
+    run("produce t", &address, b"after\n");
+    assert_eq!(lines.collect::<Vec<_>>(), ["after"]);
+    assert!(consumer.wait().unwrap().success());
+}

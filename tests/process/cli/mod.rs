@@ -1,0 +1,5 @@
+//! The commands that work on files or act as a client.
+
+mod backup;
+mod console;
+mod dump;

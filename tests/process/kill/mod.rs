@@ -1,0 +1,6 @@
+//! Kill loops: the broker gets SIGKILL under real clients and must keep all that it acknowledged.
+
+mod consumer_groups;
+mod group_deletion;
+mod idempotent_producer;
+mod transactions;

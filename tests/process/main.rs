@@ -1,0 +1,22 @@
+//! The `highwater` binary as a child process: startup and shutdown, commands, SIGKILL and overload.
+
+#![allow(
+    missing_docs,
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    reason = "tests panic, print, and use real files, threads and clocks"
+)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod backup_under_load;
+mod cli;
+mod harness;
+mod kill;
+mod memory_limit;
+mod overload;
+mod server;
+mod startup_cost;
+mod transactional;

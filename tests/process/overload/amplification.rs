@@ -1,0 +1,91 @@
+//! Crowds that each do one thing which costs the broker far more memory than it costs them. A mixed load shows such a thing only now
+//! and then.
+
+use bytes::Bytes;
+use highwater::config::Codec;
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
+use highwater::log::compress::Compression;
+use highwater::types::Timestamp;
+use kafka_protocol::messages::{FetchRequest, ProduceRequest};
+
+use super::clients::{fetch_everything, produce_batch, produce_request};
+use super::limit::MemoryLimit;
+use super::{LIMIT_BYTES, MACHINE, PARTITIONS, start_within};
+use crate::harness::{PATIENCE, create_topic};
+use crate::support::raw::Connection;
+
+const TOPIC: &str = "crowd";
+const MESSAGE_TOO_LARGE: i16 = 10;
+const KAFKA_STORAGE_ERROR: i16 = 56;
+
+#[test]
+fn fetches_that_wait_one_behind_the_other_do_not_kill_it() {
+    let fetch = fetch_everything(TOPIC);
+    survives(150, |crowd| {
+        for connection in crowd.iter_mut() {
+            (0..40).for_each(|_| connection.send(12, &fetch).unwrap());
+        }
+        for connection in crowd {
+            connection.answer::<FetchRequest>(12).unwrap();
+        }
+    });
+}
+
+#[test]
+fn small_batches_of_huge_records_do_not_kill_it() {
+    let request = zeros_in_zstd(100 << 20);
+    survives(20, |crowd| {
+        for code in produce_together(crowd, &request) {
+            assert!([MESSAGE_TOO_LARGE, KAFKA_STORAGE_ERROR].contains(&code), "error {code}");
+        }
+        assert_eq!(produce_together(&mut crowd[..1], &request), [MESSAGE_TOO_LARGE]);
+    });
+}
+
+/// Whatever is kept for one of them, in the broker or of the page cache in its socket, is of no use to another.
+#[test]
+fn readers_that_stop_each_in_another_old_batch_do_not_kill_it() {
+    let produce = produce_request(TOPIC, 0, Bytes::from(vec![7; 600_000]));
+    survives(250, |crowd| {
+        for _ in 0..crowd.len() {
+            assert_eq!(produce_together(&mut crowd[..1], &produce), [0]);
+        }
+        let mut fetch = fetch_everything(TOPIC).with_max_bytes(1);
+        for (offset, connection) in (0..).zip(crowd) {
+            fetch.topics[0].partitions[0].fetch_offset = offset;
+            connection.send(12, &fetch).unwrap();
+            connection.await_answer().unwrap();
+        }
+    });
+}
+
+/// The broker keeps to its limit under so many connections, and serves another one while they are still there.
+fn survives(connections: usize, act: impl FnOnce(&mut [Connection])) {
+    let _machine = MACHINE.lock();
+    let directory = tempfile::tempdir().unwrap();
+    let limit = MemoryLimit::new(LIMIT_BYTES);
+    let broker = start_within(&limit, directory.path());
+    let address = broker.address().to_string();
+    create_topic(&address, TOPIC, PARTITIONS);
+    let connect = || Connection::open(&address, PATIENCE).unwrap();
+    let mut crowd: Vec<_> = std::iter::repeat_with(connect).take(connections).collect();
+    act(&mut crowd);
+    let plain = produce_request(TOPIC, 0, Bytes::from_static(b"still served"));
+    assert_eq!(produce_together(&mut [connect()], &plain), [0]);
+    println!("{}", limit.tell(broker.id()));
+    limit.assert_kept(broker.id());
+}
+
+/// The error code that each is answered with.
+fn produce_together(crowd: &mut [Connection], request: &ProduceRequest) -> Vec<i16> {
+    crowd.iter_mut().for_each(|connection| connection.send(9, request).unwrap());
+    let answers = crowd.iter_mut().map(|connection| connection.answer::<ProduceRequest>(9));
+    answers.map(|answer| answer.unwrap().responses[0].partition_responses[0].error_code).collect()
+}
+
+fn zeros_in_zstd(value_bytes: usize) -> ProduceRequest {
+    let compression = Compression::default_of(Codec::Zstd);
+    let mut builder = BatchBuilder::new(BatchTemplate { compression, ..BatchTemplate::default() });
+    builder.append(Timestamp::new(1_700_000_000_000), None, Some(&vec![0; value_bytes]));
+    produce_batch(TOPIC, 0, builder.build().unwrap())
+}
