@@ -11,7 +11,7 @@ use std::time::Duration;
 use highwater::app::{self, Running, StartArgs};
 use highwater::cli::{AnyCommand, BrokerArguments, CommandLine};
 use highwater::config::{BrokerSettings, Durability, Loaded};
-use highwater::env::{self, Env};
+use highwater::env::{self, Clock, Env};
 use highwater::observe::{self, Logging};
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -145,18 +145,18 @@ async fn serve(env: &Env, settings: BrokerSettings) -> Result<ExitCode, Failure>
         }
         () = running.failed() => ExitCode::FAILURE,
     };
-    stop(running, &mut signals).await.map(|()| code)
+    stop(&*env.clock, running, &mut signals).await.map(|()| code)
 }
 
-async fn stop(running: Running, signals: &mut Signals) -> Result<(), Failure> {
+async fn stop(clock: &dyn Clock, running: Running, signals: &mut Signals) -> Result<(), Failure> {
     tokio::select! {
         stopped = running.stop() => {
             stopped.map_err(|e| Failure::new(1, format!("no clean stop, the next start recovers: {e}")))?;
             tracing::info!("stopped");
             Ok(())
         }
-        name = signals.repeated() => Err(Failure::new(1, format!("{name} again: ended without a clean stop"))),
-        () = tokio::time::sleep(STOP_WITHIN) => {
+        name = signals.repeated(clock) => Err(Failure::new(1, format!("{name} again: ended without a clean stop"))),
+        () = clock.sleep(STOP_WITHIN) => {
             Err(Failure::new(1, format!("not stopped after {STOP_WITHIN:?}: ended without a clean stop")))
         }
     }
@@ -231,14 +231,14 @@ impl Signals {
 
     /// The name of a second signal that asks to abandon the clean stop. SIGHUP never does: it
     /// only says that the terminal has gone.
-    async fn repeated(&mut self) -> &'static str {
+    async fn repeated(&mut self, clock: &dyn Clock) -> &'static str {
         self.hangup = None;
         let copies = async {
             loop {
                 self.next().await;
             }
         };
-        let _: Result<(), _> = tokio::time::timeout(REPEATED_SIGNAL_GRACE, copies).await;
+        let _: Result<(), _> = clock.timeout(REPEATED_SIGNAL_GRACE, copies).await;
         self.next().await
     }
 }

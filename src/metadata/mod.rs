@@ -6,6 +6,7 @@
 mod apply;
 mod changes;
 mod collisions;
+mod compat;
 mod directory_choice;
 mod image;
 pub mod journal;

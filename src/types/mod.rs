@@ -7,6 +7,8 @@ mod ids;
 mod names;
 mod numbers;
 mod transactions;
+#[doc(hidden)]
+pub(crate) mod wire;
 
 pub use ids::{DirectoryId, InvalidUuid, TopicId, Uuid};
 pub use names::{InvalidTopicName, TopicName, TopicPartition};

@@ -55,8 +55,9 @@ fn reset_postpones_a_pending_timer_and_rearms_a_fired_one() {
     sleep.as_mut().reset(SECOND);
     assert_eq!(clock.pending_timers(), [SECOND]);
     clock.advance_ms(1000);
-    assert!(has_fired(sleep.as_mut()));
+    assert!(sleep.is_elapsed() && has_fired(sleep.as_mut()));
     sleep.as_mut().reset(SECOND);
+    assert!(!sleep.is_elapsed());
     assert!(!has_fired(sleep));
 }
 

@@ -109,6 +109,10 @@ impl ManualTimer {
         }
     }
 
+    pub(super) fn is_elapsed(&self) -> bool {
+        !self.timeline.timers().pending.contains_key(&self.key)
+    }
+
     pub(super) fn reset(&mut self, duration: Duration) {
         let waker = self.deregister();
         self.key = self.timeline.register(duration, waker);

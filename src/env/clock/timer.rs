@@ -48,6 +48,14 @@ impl Sleep {
         }
     }
 
+    /// Returns true if the timer has fired. Unlike polling, this does not register a waker.
+    pub fn is_elapsed(&self) -> bool {
+        match &self.0 {
+            Timer::System(timer) => timer.is_elapsed(),
+            Timer::Manual(timer) => timer.is_elapsed(),
+        }
+    }
+
     fn project(self: Pin<&mut Self>) -> Timer<Pin<&mut tokio::time::Sleep>, &mut ManualTimer> {
         // SAFETY: Tokio's timer is structurally pinned. It is only reachable through this
         // projection, and `Sleep` implements neither `Drop` nor `Unpin`.

@@ -3,7 +3,7 @@
 use kafka_protocol::protocol::StrBytes;
 
 use super::text;
-use crate::kafka::wire::{Malformed, Reader};
+use crate::types::wire::{Malformed, Reader};
 
 /// What reads one element of an array.
 pub(super) type Element<'a, T> = fn(&mut Reader<'a>) -> Result<T, Malformed>;

@@ -6,8 +6,8 @@ use kafka_protocol::messages::FetchRequest;
 use super::{LeaderIdAndEpoch, Progress, TopicKey, decode_body};
 use crate::kafka::ErrorCode;
 use crate::kafka::handler::{Disconnect, Request, Response, ResponsePart};
-use crate::kafka::wire::Writer;
 use crate::log::{AbortedTransaction, Slice};
+use crate::types::wire::Writer;
 use crate::types::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
 /// First version with compact lengths and tags.

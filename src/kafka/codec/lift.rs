@@ -18,7 +18,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use super::{decode_body, malformed, unencodable};
 use crate::kafka::guard::{self, Field};
 use crate::kafka::handler::{Disconnect, Outcome, Request, Response};
-use crate::kafka::wire::{Malformed, Reader, Writer};
+use crate::types::wire::{Malformed, Reader, Writer};
 
 /// The version in which the generated codec writes and reads what there is of `version` in it.
 pub fn generated<M: Message>(version: i16) -> i16 {

@@ -17,8 +17,8 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message, StrBytes};
 
 use self::lift::Element;
 use super::handler::{Disconnect, Outcome, Request, Response};
-use super::wire::{Malformed, Writer};
 use crate::log::Isolation;
+use crate::types::wire::{Malformed, Writer};
 use crate::types::{BrokerId, LeaderEpoch, TopicId, Uuid};
 
 /// Decodes the body of `request` with the generated decoder. The connection has checked the body with the guard before the

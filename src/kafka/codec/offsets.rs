@@ -13,7 +13,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use super::arrays::{array, nullable_array, nullable_text};
 use super::{decode_body, id_to_wire, malformed, text};
 use crate::kafka::handler::Disconnect;
-use crate::kafka::wire::{Malformed, Reader};
+use crate::types::wire::{Malformed, Reader};
 
 /// First version that names topics by id (KIP-848).
 pub const TOPIC_IDS_FROM: i16 = 10;

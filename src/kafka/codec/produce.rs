@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{LeaderIdAndEpoch, Progress, TopicKey};
 use crate::kafka::ErrorCode;
 use crate::kafka::handler::{Disconnect, Request, Response};
-use crate::kafka::wire::{Malformed, Reader, Writer};
+use crate::types::wire::{Malformed, Reader, Writer};
 use crate::types::{Offset, PartitionIndex, Timestamp};
 
 /// First version with compact lengths and tags.

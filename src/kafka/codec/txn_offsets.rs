@@ -15,8 +15,8 @@ use kafka_protocol::messages::{
 use super::arrays::{array, nullable_text};
 use super::{decode_body, id_from_wire, malformed, text};
 use crate::kafka::handler::{Disconnect, Response};
-use crate::kafka::wire::{Malformed, Reader, Writer};
 use crate::types::TopicId;
+use crate::types::wire::{Malformed, Reader, Writer};
 
 /// First version that names topics by id.
 pub const TOPIC_IDS_FROM: i16 = 6;

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::{DESCRIBE_GROUPS, Weights, measure, with_valid_text};
 use crate::kafka::api_table::{APIS, Body};
-use crate::kafka::wire::{Reader, Writer};
+use crate::types::wire::{Reader, Writer};
 
 const WEIGHTS: Weights = Weights { element: 512, number: 16, text_byte: 8 };
 

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::footprint::{Footprint, Weights};
 use super::schema::{Field, Kind};
-use crate::kafka::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
+use crate::types::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
 
 /// Most array elements and tags that [`check`] lets through. The broker itself limits a request by
 /// the memory that it takes, which comes to about as many elements at the default budget.

@@ -7,7 +7,7 @@
 //! that pipelines: short replies then wait for the one behind them and share its write.
 //!
 //! Requests are started in the order in which they came, also while replies to earlier ones are still to come; replies leave in
-//! that order. What is not read while the limits of [`super::replies`] are reached, or while the peer does not take its replies,
+//! that order. What is not read while the limits of [`super::response_queue`] are reached, or while the peer does not take its replies,
 //! stays in the socket.
 //!
 //! A peer that shuts down its sending side still gets the replies that it is owed.
@@ -23,19 +23,18 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
-use tokio::time::{Sleep, sleep, timeout};
 
+use super::close_reason::End;
 use super::control::{Control, Wish};
 use super::dispatch::{Dispatch, FindApi};
-use super::frame::{FrameError, FrameLimits, FrameReader};
+use super::frame::{FrameLimits, FrameReader};
 use super::idle::{Due, Idle, Standing};
+use super::metrics::Tally;
 use super::outbox::Outbox;
-use super::replies::{Progress, Replies};
-use super::tally::Tally;
+use super::response_queue::{Progress, Replies};
 use crate::broker::Broker;
-use crate::env::{ByteBudget, BytePermit, Pool};
-use crate::kafka::api_table::Api;
-use crate::kafka::handler::{Disconnect, Peer};
+use crate::env::{ByteBudget, BytePermit, Pool, Sleep};
+use crate::kafka::handler::Peer;
 
 /// No request is started while so many bytes wait for the peer to take them.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
@@ -66,43 +65,6 @@ const LEAVING_BYTES_MIN: usize = 64 * 1024;
 /// How long a fetch may go on waiting for data after its peer has stopped sending. A peer that has
 /// gone looks the same as one that has only shut down its sending side.
 const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
-
-/// Why a connection has ended.
-#[derive(Debug, thiserror::Error)]
-pub enum End {
-    /// The peer closed it.
-    #[error("the peer closed it")]
-    Peer,
-    /// Reading or writing failed.
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    /// Nothing happened for `connections.max.idle.ms`.
-    #[error("idle for connections.max.idle.ms")]
-    Idle,
-    /// The broker stops.
-    #[error("the broker stops")]
-    Stopped,
-    /// The bytes are no frames.
-    #[error("{0}")]
-    Frame(#[from] FrameError),
-    /// A request is answered by closing.
-    #[error("{1}")]
-    Request(Option<&'static Api>, Disconnect),
-    /// A handler panicked.
-    #[error("a request handler panicked: {0}")]
-    Panic(String),
-    /// There was no memory for the next request.
-    #[error("no room in the byte budget for a request (highwater.memory.bytes)")]
-    Memory,
-    /// What had arrived of a frame kept memory from others.
-    #[error("a frame came too slowly while others waited for memory (highwater.memory.bytes)")]
-    Slow,
-    /// A response that the peer did not read kept memory from others.
-    #[error(
-        "a response was read too slowly while others waited for memory (highwater.memory.bytes)"
-    )]
-    SlowReader,
-}
 
 /// A connection only ends, it yields nothing.
 type PollEnd = Poll<Result<Infallible, End>>;
@@ -160,7 +122,7 @@ impl Connection {
                 Arc::clone(&broker.env.clock),
             )),
             outbox: Outbox::new(Arc::clone(&broker.answer_memory)),
-            idle: Idle::new(max_idle),
+            idle: Idle::new(&*broker.env.clock, max_idle),
             control,
             broker: Arc::clone(&broker),
             budget: broker.budget.pool(Pool::Requests),
@@ -224,7 +186,8 @@ impl Connection {
                 }
                 Poll::Ready(0) => {
                     self.replies.end(End::Peer);
-                    self.half_closed = Some(Box::pin(sleep(HALF_CLOSED_POLL_MAX)));
+                    let deadline = self.broker.env.clock.sleep(HALF_CLOSED_POLL_MAX);
+                    self.half_closed = Some(Box::pin(deadline));
                     continue;
                 }
                 Poll::Ready(bytes) => {
@@ -341,7 +304,9 @@ impl Connection {
                 return Poll::Ready(Ok(permit));
             }
             let budget = Arc::clone(&self.budget);
-            let take = async move { timeout(MEMORY_WAIT, budget.take(size)).await.ok().flatten() };
+            let clock = Arc::clone(&self.broker.env.clock);
+            let take =
+                async move { clock.timeout(MEMORY_WAIT, budget.take(size)).await.ok().flatten() };
             self.memory = Some(Box::pin(take));
             let queued = self.poll_permit(size, cx);
             self.broker.evict_caches_if_short();

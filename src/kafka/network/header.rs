@@ -6,7 +6,7 @@
 //! response  correlation id i32, tags if the version is flexible (never for ApiVersions)
 //! ```
 
-use crate::kafka::wire::{Malformed, Reader};
+use crate::types::wire::{Malformed, Reader};
 
 /// The part of a request header that every version has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

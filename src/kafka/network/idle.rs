@@ -9,7 +9,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::task::unconstrained;
-use tokio::time::{Sleep, sleep};
+
+use crate::env::{Clock, Sleep};
 
 /// A connection without traffic for this long gives its buffers back.
 const BUFFERS_KEPT: Duration = Duration::from_secs(5);
@@ -57,10 +58,10 @@ pub struct Idle {
 
 impl Idle {
     /// Begins now. `max_idle` of `None` means that idle connections are kept.
-    pub fn new(max_idle: Option<Duration>) -> Self {
+    pub fn new(clock: &dyn Clock, max_idle: Option<Duration>) -> Self {
         let buffers_kept = max_idle.map_or(BUFFERS_KEPT, |max| BUFFERS_KEPT.min(max / 2));
         Self {
-            timer: Box::pin(sleep(buffers_kept)),
+            timer: Box::pin(clock.sleep(buffers_kept)),
             active: false,
             cold: false,
             buffers_kept,
@@ -120,7 +121,7 @@ impl Idle {
         self.off = after.is_none();
         self.armed = false;
         if let Some(after) = after {
-            self.timer.set(sleep(after));
+            self.timer.as_mut().reset(after);
         }
     }
 }

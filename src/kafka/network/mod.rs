@@ -3,7 +3,7 @@
 //! One task per connection and nothing between the socket and the handler: the task reads frames, calls handlers in order,
 //! polls the replies that are still to come in order and writes. See `connection` for what happens in one wake-up.
 
-mod complaints;
+mod close_reason;
 mod connection;
 mod control;
 mod creation_rate;
@@ -13,11 +13,12 @@ mod header;
 mod idle;
 mod limits;
 mod listener;
+mod metrics;
 mod outbox;
-mod replies;
-mod resident;
+mod rate_limited_log;
+mod response_queue;
+mod sendfile;
 mod server;
-mod tally;
 
 pub use listener::{BindError, Bound, bind};
 pub use server::{Server, serve};

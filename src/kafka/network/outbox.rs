@@ -16,7 +16,8 @@ use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::resident::{self, FileRun};
+use super::sendfile as resident;
+use super::sendfile::{FileRun, STEP_BYTES};
 use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::kafka::handler::{Response, ResponsePart};
 use crate::log::Part;
@@ -24,9 +25,6 @@ use crate::log::Part;
 /// Pieces up to this size are copied together: a copy of 4 KiB costs less than another element of a vectored write and lets
 /// go of the shared memory at once.
 const COPIED_BYTES_MAX: usize = 4 * 1024;
-
-/// Bytes written before other tasks of the thread get their turn.
-pub const STEP_BYTES: usize = 256 * 1024;
 
 /// Elements of one vectored write.
 const SLICES_MAX: usize = 32;

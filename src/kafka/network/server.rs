@@ -1,27 +1,26 @@
 //! All listeners and connections of a broker.
 
-use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use dashmap::DashMap;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
-use super::complaints::{Cause, Complaints};
-use super::connection::{Connection, End};
+use super::close_reason::End;
+use super::connection::Connection;
 use super::control::{Control, Wish};
 use super::creation_rate::CreationRate;
 use super::frame::FrameError;
 use super::limits::{Admission, Limits};
 use super::listener::Bound;
-use super::tally;
+use super::metrics as tally;
+use super::rate_limited_log::{Cause, Complaints};
 use crate::broker::Broker;
 use crate::env::{Shutdown, descriptor_limit, spawn};
 use crate::kafka::api_table::Api;
@@ -49,7 +48,7 @@ struct Connections {
     creation_rate: CreationRate,
     complaints: Complaints,
     next_id: AtomicU64,
-    open: Mutex<HashMap<u64, Arc<Control>>>,
+    open: DashMap<u64, Arc<Control>>,
     /// Told whenever one ends.
     ended: Notify,
 }
@@ -64,7 +63,7 @@ pub fn serve(bound: Bound, broker: Arc<Broker>) -> Server {
         ),
         complaints: Complaints::new(Arc::clone(&broker.env.clock)),
         next_id: AtomicU64::new(0),
-        open: Mutex::default(),
+        open: DashMap::new(),
         ended: Notify::new(),
         broker,
     });
@@ -92,17 +91,18 @@ impl Server {
             let _ = acceptor.await;
         }
         self.connections.ask(Wish::Finish);
-        if timeout(within, self.connections.all_ended()).await.is_err() {
+        let clock = &self.connections.broker.env.clock;
+        if clock.timeout(within, self.connections.all_ended()).await.is_err() {
             tracing::warn!(?within, "connections with unanswered requests are closed");
             self.connections.ask(Wish::Abort);
             // A task that does not end within this time is stuck in a handler; the process goes on without it.
-            let _ = timeout(ABORT_WAIT, self.connections.all_ended()).await;
+            let _ = clock.timeout(ABORT_WAIT, self.connections.all_ended()).await;
         }
     }
 
     /// Open connections.
     pub fn connections(&self) -> usize {
-        self.connections.open.lock().len()
+        self.connections.open.len()
     }
 }
 
@@ -135,7 +135,7 @@ impl Connections {
         let wait = self.creation_rate.arrive(listener);
         if !wait.is_zero() {
             self.broker.metrics.connections_held_back.increment();
-            tokio::time::sleep(wait).await;
+            self.broker.env.clock.sleep(wait).await;
         }
     }
 
@@ -147,7 +147,7 @@ impl Connections {
         }
         self.complaints.waiting(Cause::NotAccepted, &NotAccepted(error));
         // Either way the next accept shows how things are.
-        let _ = timeout(ACCEPT_PAUSE, self.ended.notified()).await;
+        let _ = self.broker.env.clock.timeout(ACCEPT_PAUSE, self.ended.notified()).await;
     }
 
     fn refuse(&self, address: SocketAddr) {
@@ -163,7 +163,7 @@ impl Connections {
         }
         let control = Arc::new(Control::default());
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        self.open.lock().insert(id, Arc::clone(&control));
+        self.open.insert(id, Arc::clone(&control));
         let address = peer.address;
         let connection =
             Connection::new(stream, peer, Arc::clone(&self.broker), control, Api::find);
@@ -177,7 +177,7 @@ impl Connections {
             connections.broker.metrics.connections.decrement();
             tally::closed(&connections.broker.metrics, &end);
             drop(admission);
-            connections.open.lock().remove(&id);
+            connections.open.remove(&id);
             connections.ended.notify_waiters();
         });
     }
@@ -199,7 +199,7 @@ impl Connections {
     }
 
     fn ask(&self, wish: Wish) {
-        let open: Vec<_> = self.open.lock().values().cloned().collect();
+        let open: Vec<_> = self.open.iter().map(|entry| Arc::clone(entry.value())).collect();
         open.iter().for_each(|control| control.ask(wish));
     }
 
@@ -208,7 +208,7 @@ impl Connections {
             let ended = self.ended.notified();
             tokio::pin!(ended);
             ended.as_mut().enable();
-            if self.open.lock().is_empty() {
+            if self.open.is_empty() {
                 return;
             }
             ended.await;

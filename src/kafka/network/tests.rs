@@ -16,7 +16,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::connection::{Connection, End};
+use super::close_reason::End;
+use super::connection::Connection;
 use super::control::{Control, Wish};
 use super::frame::READ_BYTES;
 use crate::app::{Running, StartArgs, start};

@@ -3,7 +3,7 @@
 //! The key of a control record is version i16 (0) and type i16. Its value is a flexible message that begins with its own
 //! version (`LeaderChangeMessage`, `SnapshotHeaderRecord`, `SnapshotFooterRecord`, `KRaftVersionRecord`, `VotersRecord`).
 
-use crate::metadata::records::wire::{Reader, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, WireError};
 use crate::types::{BrokerId, DirectoryId, Timestamp};
 
 /// A record of a control batch.
@@ -53,9 +53,9 @@ const KRAFT_VOTERS: i16 = 6;
 impl ControlRecord {
     /// Reads a record of a control batch.
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, WireError> {
-        let mut key = Reader::new(key);
+        let mut key = StructReader::new(key);
         key.i16()?;
-        let mut r = Reader::new(value);
+        let mut r = StructReader::new(value);
         let kind = key.i16()?;
         if !(LEADER_CHANGE..=KRAFT_VOTERS).contains(&kind) {
             return Ok(Self::Unknown(kind));
@@ -76,10 +76,10 @@ impl ControlRecord {
 
     /// Key and value of the record.
     pub fn encode(&self) -> (Vec<u8>, Vec<u8>) {
-        let mut key = Writer::default();
+        let mut key = StructWriter::default();
         key.i16(0);
         key.i16(self.kind());
-        let mut w = Writer::default();
+        let mut w = StructWriter::default();
         w.i16(0);
         match self {
             Self::LeaderChange { leader, voters } => {
@@ -114,9 +114,9 @@ impl ControlRecord {
         }
     }
 
-    fn leader_change(r: &mut Reader<'_>, version: i16) -> Result<Self, WireError> {
+    fn leader_change(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
         let leader = BrokerId::new(r.i32()?);
-        let voter = |r: &mut Reader<'_>| {
+        let voter = |r: &mut StructReader<'_>| {
             let id = BrokerId::new(r.i32()?);
             if version >= 1 {
                 r.uuid()?;
@@ -131,7 +131,7 @@ impl ControlRecord {
 }
 
 impl Voter {
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let id = BrokerId::new(r.i32()?);
         let directory_id = r.uuid()?;
         let endpoints = r.array_of(|r| {
@@ -145,7 +145,7 @@ impl Voter {
         Ok(Self { id, directory_id, endpoints, kraft_versions })
     }
 
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.i32(self.id.get());
         w.uuid(self.directory_id);
         w.array_of(&self.endpoints, |w, (name, host, port)| {

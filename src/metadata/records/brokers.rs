@@ -1,6 +1,6 @@
 //! Brokers: `RegisterBrokerRecord` and what changes a registration.
 
-use super::wire::{Reader, TagUse, Tags, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{BrokerId, DirectoryId, Uuid};
 
 /// A broker registers; its epoch is the offset of this record.
@@ -82,7 +82,7 @@ pub struct BrokerRegistrationChange {
 }
 
 impl RegisterBroker {
-    pub(super) fn decode(r: &mut Reader<'_>, version: u32) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>, version: u32) -> Result<Self, WireError> {
         let mut record = Self {
             broker_id: BrokerId::new(r.i32()?),
             is_migrating_zk_broker: version >= 2 && r.bool()?,
@@ -98,8 +98,8 @@ impl RegisterBroker {
         };
         r.tags(|tag, r| {
             match tag {
-                0 => record.log_dirs = r.array_of(Reader::uuid)?,
-                1 => record.cordoned_log_dirs = r.nullable_array_of(Reader::uuid)?,
+                0 => record.log_dirs = r.array_of(StructReader::uuid)?,
+                1 => record.cordoned_log_dirs = r.nullable_array_of(StructReader::uuid)?,
                 _ => return Ok(TagUse::Unknown),
             }
             Ok(TagUse::Read)
@@ -107,7 +107,7 @@ impl RegisterBroker {
         Ok(record)
     }
 
-    pub(super) fn encode(&self, w: &mut Writer, version: u32) {
+    pub(super) fn encode(&self, w: &mut StructWriter, version: u32) {
         w.i32(self.broker_id.get());
         if version >= 2 {
             w.bool(self.is_migrating_zk_broker);
@@ -133,7 +133,7 @@ impl RegisterBroker {
 }
 
 impl Endpoint {
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let endpoint = Self {
             name: r.string()?,
             host: r.string()?,
@@ -144,7 +144,7 @@ impl Endpoint {
         Ok(endpoint)
     }
 
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.string(&self.name);
         w.string(&self.host);
         w.u16(self.port);
@@ -154,13 +154,13 @@ impl Endpoint {
 }
 
 impl SupportedFeature {
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let feature = Self { name: r.string()?, min: r.i16()?, max: r.i16()? };
         r.no_tags()?;
         Ok(feature)
     }
 
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.string(&self.name);
         w.i16(self.min);
         w.i16(self.max);
@@ -169,13 +169,13 @@ impl SupportedFeature {
 }
 
 impl UnregisterBroker {
-    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let record = Self { broker_id: BrokerId::new(r.i32()?), broker_epoch: r.i64()? };
         r.no_tags()?;
         Ok(record)
     }
 
-    pub(super) fn encode(self, w: &mut Writer) {
+    pub(super) fn encode(self, w: &mut StructWriter) {
         w.i32(self.broker_id.get());
         w.i64(self.broker_epoch);
         w.no_tags();
@@ -183,14 +183,14 @@ impl UnregisterBroker {
 }
 
 impl FencedChange {
-    pub(super) fn decode(r: &mut Reader<'_>, fenced: bool) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>, fenced: bool) -> Result<Self, WireError> {
         let broker_id = BrokerId::new(r.i32()?);
         let record = Self { broker_id, broker_epoch: r.i64()?, fenced };
         r.no_tags()?;
         Ok(record)
     }
 
-    pub(super) fn encode(self, w: &mut Writer) {
+    pub(super) fn encode(self, w: &mut StructWriter) {
         w.i32(self.broker_id.get());
         w.i64(self.broker_epoch);
         w.no_tags();
@@ -198,7 +198,7 @@ impl FencedChange {
 }
 
 impl BrokerRegistrationChange {
-    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let mut record =
             Self { broker_id: BrokerId::new(r.i32()?), broker_epoch: r.i64()?, ..Self::default() };
         r.tags(|tag, r| {
@@ -206,8 +206,8 @@ impl BrokerRegistrationChange {
                 // −1 unfences, 1 fences, 0 changes nothing.
                 0 => record.fenced = Some(r.i8()?).filter(|&f| f != 0).map(|f| f > 0),
                 1 => record.in_controlled_shutdown = r.i8()? > 0,
-                2 => record.log_dirs = r.array_of(Reader::uuid)?,
-                3 => record.cordoned_log_dirs = r.nullable_array_of(Reader::uuid)?,
+                2 => record.log_dirs = r.array_of(StructReader::uuid)?,
+                3 => record.cordoned_log_dirs = r.nullable_array_of(StructReader::uuid)?,
                 _ => return Ok(TagUse::Unknown),
             }
             Ok(TagUse::Read)
@@ -215,7 +215,7 @@ impl BrokerRegistrationChange {
         Ok(record)
     }
 
-    pub(super) fn encode(&self, w: &mut Writer, version: u32) {
+    pub(super) fn encode(&self, w: &mut StructWriter, version: u32) {
         w.i32(self.broker_id.get());
         w.i64(self.broker_epoch);
         let mut tags = Tags::default();
@@ -233,6 +233,6 @@ impl BrokerRegistrationChange {
     }
 }
 
-fn put_directories(w: &mut Writer, ids: &[DirectoryId]) {
+fn put_directories(w: &mut StructWriter, ids: &[DirectoryId]) {
     w.array_of(ids, |w, id| w.uuid(*id));
 }

@@ -9,7 +9,6 @@ mod brokers;
 mod opaque;
 mod topics;
 mod versions;
-pub mod wire;
 
 pub use brokers::{
     BrokerRegistrationChange, Endpoint, FencedChange, RegisterBroker, SupportedFeature,
@@ -21,7 +20,9 @@ pub use versions::{
     FORMAT_LEVEL, OLDEST_LEVEL, directories_supported, newest_level_of, transactions_supported,
 };
 
-use self::wire::{Reader, WireError, Writer};
+#[doc(hidden)]
+pub use super::compat::wire;
+use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{BrokerId, ProducerId, TopicId};
 
 const FRAME_VERSION: u32 = 1;
@@ -145,7 +146,7 @@ pub enum RecordError {
 impl Versioned {
     /// Reads the value of a record of the metadata log. Never panics; allocates no more than a small multiple of `value`.
     pub fn decode(value: &[u8]) -> Result<Self, RecordError> {
-        let mut reader = Reader::new(value);
+        let mut reader = StructReader::new(value);
         let mut header = || reader.unsigned_varint();
         let malformed =
             |kind, version| move |source| RecordError::Malformed { kind, version, source };
@@ -171,7 +172,7 @@ impl Versioned {
         if let MetadataRecord::Opaque(opaque) = &self.record {
             return opaque.value.to_vec();
         }
-        let mut writer = Writer::default();
+        let mut writer = StructWriter::default();
         writer.unsigned_varint(FRAME_VERSION);
         writer.unsigned_varint(kind_of(&self.record));
         writer.unsigned_varint(self.version);
@@ -218,7 +219,7 @@ fn decode_body(
     kind: u32,
     version: u32,
     value: &[u8],
-    r: &mut Reader<'_>,
+    r: &mut StructReader<'_>,
 ) -> Result<MetadataRecord, WireError> {
     Ok(match kind {
         0 => MetadataRecord::RegisterBroker(RegisterBroker::decode(r, version)?),
@@ -228,7 +229,7 @@ fn decode_body(
         4 => MetadataRecord::Config(ConfigRecord::decode(r)?),
         5 => MetadataRecord::PartitionChange(PartitionChange::decode(r)?),
         7 | 8 => MetadataRecord::Fence(FencedChange::decode(r, kind == 7)?),
-        9 => MetadataRecord::RemoveTopic(alone(r, Reader::uuid)?),
+        9 => MetadataRecord::RemoveTopic(alone(r, StructReader::uuid)?),
         12 => MetadataRecord::FeatureLevel(FeatureLevel::decode(r)?),
         15 => MetadataRecord::ProducerIds(ProducerIds::decode(r)?),
         17 => MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange::decode(r)?),
@@ -236,12 +237,12 @@ fn decode_body(
         23 => MetadataRecord::BeginTransaction { name: tagged_text(r)? },
         24 => alone(r, |_| Ok(MetadataRecord::EndTransaction))?,
         25 => MetadataRecord::AbortTransaction { reason: tagged_text(r)? },
-        28 => MetadataRecord::ClearElr { topic: alone(r, Reader::string)? },
+        28 => MetadataRecord::ClearElr { topic: alone(r, StructReader::string)? },
         _ => MetadataRecord::Opaque(OpaqueChange::decode(kind, value, r)?),
     })
 }
 
-fn encode_body(record: &MetadataRecord, version: u32, w: &mut Writer) {
+fn encode_body(record: &MetadataRecord, version: u32, w: &mut StructWriter) {
     match record {
         MetadataRecord::RegisterBroker(record) => record.encode(w, version),
         MetadataRecord::UnregisterBroker(record) => record.encode(w),
@@ -260,7 +261,7 @@ fn encode_body(record: &MetadataRecord, version: u32, w: &mut Writer) {
         MetadataRecord::NoOp | MetadataRecord::EndTransaction => w.no_tags(),
         MetadataRecord::BeginTransaction { name: text }
         | MetadataRecord::AbortTransaction { reason: text } => {
-            let mut tags = wire::Tags::default();
+            let mut tags = Tags::default();
             tags.put_some(0, text.as_deref(), |w, text| w.string(text));
             w.tags(tags);
         }
@@ -275,8 +276,8 @@ fn encode_body(record: &MetadataRecord, version: u32, w: &mut Writer) {
 
 /// A body of one field.
 fn alone<'a, T>(
-    r: &mut Reader<'a>,
-    field: impl FnOnce(&mut Reader<'a>) -> Result<T, WireError>,
+    r: &mut StructReader<'a>,
+    field: impl FnOnce(&mut StructReader<'a>) -> Result<T, WireError>,
 ) -> Result<T, WireError> {
     let value = field(r)?;
     r.no_tags()?;
@@ -284,20 +285,20 @@ fn alone<'a, T>(
 }
 
 /// A body of one tagged nullable string.
-fn tagged_text(r: &mut Reader<'_>) -> Result<Option<String>, WireError> {
+fn tagged_text(r: &mut StructReader<'_>) -> Result<Option<String>, WireError> {
     let mut text = None;
     r.tags(|tag, r| {
         if tag != 0 {
-            return Ok(wire::TagUse::Unknown);
+            return Ok(TagUse::Unknown);
         }
         text = r.nullable_string()?;
-        Ok(wire::TagUse::Read)
+        Ok(TagUse::Read)
     })?;
     Ok(text)
 }
 
 impl ConfigRecord {
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let record = Self {
             resource_type: r.i8()?,
             resource_name: r.string()?,
@@ -308,7 +309,7 @@ impl ConfigRecord {
         Ok(record)
     }
 
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.i8(self.resource_type);
         w.string(&self.resource_name);
         w.string(&self.name);
@@ -318,13 +319,13 @@ impl ConfigRecord {
 }
 
 impl FeatureLevel {
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let record = Self { name: r.string()?, level: r.i16()? };
         r.no_tags()?;
         Ok(record)
     }
 
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.string(&self.name);
         w.i16(self.level);
         w.no_tags();
@@ -332,7 +333,7 @@ impl FeatureLevel {
 }
 
 impl ProducerIds {
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let record = Self {
             broker_id: BrokerId::new(r.i32()?),
             broker_epoch: r.i64()?,
@@ -342,7 +343,7 @@ impl ProducerIds {
         Ok(record)
     }
 
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.i32(self.broker_id.get());
         w.i64(self.broker_epoch);
         w.i64(self.next_producer_id.get());

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::wire::{Reader, WireError, Writer};
 use crate::types::Uuid;
+use crate::types::wire::{StructReader, StructWriter, WireError};
 
 /// Identity of a kept record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,7 +35,11 @@ pub struct OpaqueChange {
 
 impl OpaqueChange {
     /// Reads the key and walks over the rest of the body; `value` is the whole frame.
-    pub(super) fn decode(kind: u32, value: &[u8], r: &mut Reader<'_>) -> Result<Self, WireError> {
+    pub(super) fn decode(
+        kind: u32,
+        value: &[u8],
+        r: &mut StructReader<'_>,
+    ) -> Result<Self, WireError> {
         let (key, removes) = match kind {
             10 => (Some(token(r)?), false),
             26 => (Some(OpaqueKey::Token(r.string()?)), true),
@@ -64,12 +68,12 @@ impl OpaqueChange {
     }
 }
 
-fn skip_rest(r: &mut Reader<'_>) {
-    *r = Reader::new(&[]);
+fn skip_rest(r: &mut StructReader<'_>) {
+    *r = StructReader::new(&[]);
 }
 
 /// `DelegationTokenRecord`: owner, requester, renewers, issue, maximum and expiration time, id.
-fn token(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
+fn token(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     r.string()?;
     r.string()?;
     r.array_of(|r| r.string().map(drop))?;
@@ -80,7 +84,7 @@ fn token(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
 }
 
 /// `UserScramCredentialRecord`: name, mechanism, salt, stored key, server key, iterations.
-fn scram(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
+fn scram(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     let key = OpaqueKey::Scram(r.string()?, r.i8()?);
     for _ in 0..3 {
         r.bytes()?;
@@ -91,14 +95,14 @@ fn scram(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
 
 /// `ClientQuotaRecord`: entity, key, value f64, remove. The entity is encoded again in the order of its types, so that the
 /// order on the wire does not matter.
-fn quota(r: &mut Reader<'_>) -> Result<(OpaqueKey, bool), WireError> {
+fn quota(r: &mut StructReader<'_>) -> Result<(OpaqueKey, bool), WireError> {
     let mut entity = r.array_of(|r| {
         let part = (r.string()?, r.nullable_string()?);
         r.no_tags()?;
         Ok(part)
     })?;
     entity.sort();
-    let mut encoded = Writer::default();
+    let mut encoded = StructWriter::default();
     encoded.array_of(&entity, |w, (kind, name)| {
         w.string(kind);
         w.nullable_string(name.as_deref());
@@ -110,7 +114,7 @@ fn quota(r: &mut Reader<'_>) -> Result<(OpaqueKey, bool), WireError> {
 }
 
 /// `AccessControlEntryRecord`: id, resource type and name, pattern type, principal, host, operation, permission type.
-fn acl(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
+fn acl(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     let key = OpaqueKey::Acl(r.uuid()?);
     r.i8()?;
     r.string()?;
@@ -123,7 +127,7 @@ fn acl(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
 }
 
 /// `RegisterControllerRecord`: id, incarnation, migration flag, end points, features.
-fn controller(r: &mut Reader<'_>) -> Result<OpaqueKey, WireError> {
+fn controller(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     let key = OpaqueKey::Controller(r.i32()?);
     r.uuid()?;
     r.bool()?;

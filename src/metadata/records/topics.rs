@@ -1,6 +1,6 @@
 //! Topics and partitions: `TopicRecord`, `PartitionRecord`, `PartitionChangeRecord`.
 
-use super::wire::{Reader, TagUse, Tags, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
 
 /// From this version on a partition names the directories of its replicas (KIP-858).
@@ -55,13 +55,13 @@ pub struct PartitionChange {
 }
 
 impl TopicRecord {
-    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let record = Self { name: r.string()?, topic_id: r.uuid()? };
         r.no_tags()?;
         Ok(record)
     }
 
-    pub(super) fn encode(&self, w: &mut Writer) {
+    pub(super) fn encode(&self, w: &mut StructWriter) {
         w.string(&self.name);
         w.uuid(self.topic_id);
         w.no_tags();
@@ -69,7 +69,7 @@ impl TopicRecord {
 }
 
 impl PartitionRecord {
-    pub(super) fn decode(r: &mut Reader<'_>, version: u32) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>, version: u32) -> Result<Self, WireError> {
         let mut record = Self {
             partition: PartitionIndex::new(r.i32()?),
             topic_id: r.uuid()?,
@@ -86,7 +86,7 @@ impl PartitionRecord {
             last_known_elr: None,
         };
         if version >= DIRECTORIES_SINCE {
-            record.directories = r.array_of(Reader::uuid)?;
+            record.directories = r.array_of(StructReader::uuid)?;
         }
         r.tags(|tag, r| {
             match tag {
@@ -100,7 +100,7 @@ impl PartitionRecord {
         Ok(record)
     }
 
-    pub(super) fn encode(&self, w: &mut Writer, version: u32) {
+    pub(super) fn encode(&self, w: &mut StructWriter, version: u32) {
         w.i32(self.partition.get());
         w.uuid(self.topic_id);
         for replicas in [&self.replicas, &self.isr, &self.removing_replicas, &self.adding_replicas]
@@ -126,7 +126,7 @@ impl PartitionRecord {
 }
 
 impl PartitionChange {
-    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    pub(super) fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let mut record = Self {
             partition: PartitionIndex::new(r.i32()?),
             topic_id: r.uuid()?,
@@ -144,7 +144,7 @@ impl PartitionChange {
                 5 => record.leader_recovery_state = Some(r.i8()?).filter(|&state| state >= 0),
                 6 => record.eligible_leader_replicas = nullable_brokers(r)?,
                 7 => record.last_known_elr = nullable_brokers(r)?,
-                8 => record.directories = r.nullable_array_of(Reader::uuid)?,
+                8 => record.directories = r.nullable_array_of(StructReader::uuid)?,
                 _ => return Ok(TagUse::Unknown),
             }
             Ok(TagUse::Read)
@@ -152,7 +152,7 @@ impl PartitionChange {
         Ok(record)
     }
 
-    pub(super) fn encode(&self, w: &mut Writer, version: u32) {
+    pub(super) fn encode(&self, w: &mut StructWriter, version: u32) {
         w.i32(self.partition.get());
         w.uuid(self.topic_id);
         let mut tags = Tags::default();
@@ -161,7 +161,7 @@ impl PartitionChange {
         tags.put_some(2, self.replicas.as_deref(), put_brokers);
         tags.put_some(3, self.removing_replicas.as_deref(), put_brokers);
         tags.put_some(4, self.adding_replicas.as_deref(), put_brokers);
-        tags.put_some(5, self.leader_recovery_state, Writer::i8);
+        tags.put_some(5, self.leader_recovery_state, StructWriter::i8);
         if version >= ELR_SINCE {
             tags.put_some(6, self.eligible_leader_replicas.as_deref(), put_brokers);
             tags.put_some(7, self.last_known_elr.as_deref(), put_brokers);
@@ -176,22 +176,22 @@ impl PartitionChange {
 /// Default of the leader field of a change.
 const NO_CHANGE: i32 = -2;
 
-fn broker(r: &mut Reader<'_>) -> Result<BrokerId, WireError> {
+fn broker(r: &mut StructReader<'_>) -> Result<BrokerId, WireError> {
     r.i32().map(BrokerId::new)
 }
 
-fn brokers(r: &mut Reader<'_>) -> Result<Vec<BrokerId>, WireError> {
+fn brokers(r: &mut StructReader<'_>) -> Result<Vec<BrokerId>, WireError> {
     r.array_of(broker)
 }
 
-fn nullable_brokers(r: &mut Reader<'_>) -> Result<Option<Vec<BrokerId>>, WireError> {
+fn nullable_brokers(r: &mut StructReader<'_>) -> Result<Option<Vec<BrokerId>>, WireError> {
     r.nullable_array_of(broker)
 }
 
-fn put_brokers(w: &mut Writer, ids: &[BrokerId]) {
+fn put_brokers(w: &mut StructWriter, ids: &[BrokerId]) {
     w.array_of(ids, |w, id| w.i32(id.get()));
 }
 
-fn put_directories(w: &mut Writer, ids: &[DirectoryId]) {
+fn put_directories(w: &mut StructWriter, ids: &[DirectoryId]) {
     w.array_of(ids, |w, id| w.uuid(*id));
 }

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::connection::End;
+use super::close_reason::End;
 use super::dispatch::Started;
 use super::header::ResponseHead;
+use super::metrics::Tally;
 use super::outbox::Outbox;
-use super::tally::Tally;
 use crate::kafka::api_table::Api;
 use crate::kafka::handler::{Disconnect, Effect, Outcome, Pending, Response};
 

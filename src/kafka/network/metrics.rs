@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connection::End;
+use super::close_reason::End;
 use crate::env::Clock;
 use crate::kafka::api_table::Api;
 use crate::observe::{CloseCause, Metrics};

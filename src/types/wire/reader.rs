@@ -98,6 +98,11 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.at
     }
 
+    /// Returns the unread bytes.
+    pub(super) fn rest(&self) -> &'a [u8] {
+        &self.bytes[self.at..]
+    }
+
     /// True where lengths are compact.
     pub fn is_flexible(&self) -> bool {
         self.flexible
@@ -201,9 +206,14 @@ impl<'a> Reader<'a> {
 
     /// Skips one tag.
     pub fn skip_tag(&mut self) -> Result<(), Malformed> {
-        self.varint()?;
+        self.tagged_field().map(|_| ())
+    }
+
+    /// Reads one tagged field and returns its tag and value.
+    pub(super) fn tagged_field(&mut self) -> Result<(u32, &'a [u8]), Malformed> {
+        let tag = self.varint()?;
         let size = self.varint()? as usize;
-        self.take(size).map(|_| ())
+        Ok((tag, self.take(size)?))
     }
 
     /// Skips the tags that end a struct of a flexible version.
@@ -214,14 +224,13 @@ impl<'a> Reader<'a> {
 
     /// The next `len` bytes.
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], Malformed> {
-        let rest = &self.bytes[self.at..];
-        let taken = rest.get(..len).ok_or(Malformed::Truncated { at: self.at })?;
+        let taken = self.rest().get(..len).ok_or(Malformed::Truncated { at: self.at })?;
         self.at += len;
         Ok(taken)
     }
 
     /// An unsigned varint of at most 32 bits.
-    fn varint(&mut self) -> Result<u32, Malformed> {
+    pub(super) fn varint(&mut self) -> Result<u32, Malformed> {
         let at = self.at;
         let mut value = 0_u64;
         for shift in [0, 7, 14, 21, 28] {
@@ -243,8 +252,7 @@ impl<'a> Reader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        let array =
-            *self.bytes[self.at..].first_chunk().ok_or(Malformed::Truncated { at: self.at })?;
+        let array = *self.rest().first_chunk().ok_or(Malformed::Truncated { at: self.at })?;
         self.at += N;
         Ok(array)
     }
@@ -310,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn varints_longer_than_32_bits_and_negative_lengths_are_refused() {
+    pub(super) fn varints_longer_than_32_bits_and_negative_lengths_are_refused() {
         let too_long = [0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
         assert_eq!(Reader::new(&too_long, true).len(), Err(Malformed::Varint { at: 0 }));
         let too_large = [0xff, 0xff, 0xff, 0xff, 0x1f];

@@ -2,10 +2,11 @@
 
 use bytes::{BufMut, BytesMut};
 
+use super::reader::TEXT_BYTES_MAX;
 use crate::types::Uuid;
 
 /// Appends values to a buffer. `flexible` versions have compact lengths and tags.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Writer {
     buffer: BytesMut,
     flexible: bool,
@@ -42,7 +43,7 @@ impl Writer {
         let Some(text) = text else {
             return if self.flexible { self.varint(0) } else { self.int16(-1) };
         };
-        let text = &text[..text.floor_char_boundary(usize::from(i16::MAX.unsigned_abs()))];
+        let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
         if self.flexible {
             self.varint(text.len() as u32 + 1);
         } else {
@@ -89,7 +90,15 @@ impl Writer {
         self.buffer
     }
 
-    fn varint(&mut self, mut value: u32) {
+    pub(super) fn as_slice(&self) -> &[u8] {
+        &self.buffer
+    }
+
+    pub(super) fn is_flexible(&self) -> bool {
+        self.flexible
+    }
+
+    pub(super) fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.buffer.put_u8(value as u8 | 0x80);
             value >>= 7;

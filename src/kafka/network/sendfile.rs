@@ -11,9 +11,11 @@ use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use super::outbox::STEP_BYTES;
 use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::env::{self, Cached, File};
+
+/// Bytes written before other tasks of the thread get their turn.
+pub const STEP_BYTES: usize = 256 * 1024;
 
 /// Bytes that a connection may read from the disk at a time without counting them: readers go on, slowly, whoever has the budget.
 const LOAD_BYTES_FREE: usize = 16 * 1024;

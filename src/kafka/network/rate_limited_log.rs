@@ -1,11 +1,10 @@
 //! Log lines about peers: one per cause and peer in a while, so that a port scanner or a client in a loop does not fill the log.
 
-use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use dashmap::{DashMap, Entry};
 
 use crate::env::Clock;
 
@@ -43,7 +42,7 @@ pub enum Cause {
 #[derive(Debug)]
 pub struct Complaints {
     clock: Arc<dyn Clock>,
-    made: Mutex<HashMap<(IpAddr, Cause), Made>>,
+    made: DashMap<(IpAddr, Cause), Made>,
 }
 
 #[derive(Debug)]
@@ -55,7 +54,7 @@ struct Made {
 impl Complaints {
     /// None yet.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, made: Mutex::default() }
+        Self { clock, made: DashMap::new() }
     }
 
     /// Logs that the connection of `peer` is closed and why.
@@ -83,23 +82,27 @@ impl Complaints {
     /// Whether to log, and how many of the kind were not since the last time.
     fn admit(&self, address: IpAddr, cause: Cause) -> Option<u64> {
         let now = self.clock.monotonic();
-        let mut made = self.made.lock();
-        if let Some(last) = made.get_mut(&(address, cause)) {
-            if now.saturating_sub(last.at) < REPEATED_AFTER {
-                last.since += 1;
+        let key = (address, cause);
+        // No entry may be held here, because `len` and `retain` lock every shard.
+        if !self.made.contains_key(&key) && self.made.len() >= REMEMBERED_MAX {
+            self.made.retain(|_, last| now.saturating_sub(last.at) < REPEATED_AFTER);
+            if self.made.len() >= REMEMBERED_MAX {
                 return None;
             }
-            last.at = now;
-            return Some(std::mem::take(&mut last.since));
         }
-        if made.len() >= REMEMBERED_MAX {
-            made.retain(|_, last| now.saturating_sub(last.at) < REPEATED_AFTER);
-        }
-        if made.len() >= REMEMBERED_MAX {
+        let mut last = match self.made.entry(key) {
+            Entry::Occupied(entry) => entry.into_ref(),
+            Entry::Vacant(entry) => {
+                entry.insert(Made { at: now, since: 0 });
+                return Some(0);
+            }
+        };
+        if now.saturating_sub(last.at) < REPEATED_AFTER {
+            last.since += 1;
             return None;
         }
-        made.insert((address, cause), Made { at: now, since: 0 });
-        Some(0)
+        last.at = now;
+        Some(std::mem::take(&mut last.since))
     }
 }
 
@@ -128,6 +131,6 @@ mod tests {
         for i in 0..10_000_u32 {
             complaints.admit(IpAddr::from(i.to_be_bytes()), Cause::Http);
         }
-        assert_eq!(complaints.made.lock().len(), REMEMBERED_MAX);
+        assert_eq!(complaints.made.len(), REMEMBERED_MAX);
     }
 }
