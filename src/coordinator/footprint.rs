@@ -21,7 +21,7 @@ impl Footprint {
 
 /// What one part adds to the sum, until it is dropped.
 #[derive(Debug)]
-pub(super) struct FootprintPart {
+pub(crate) struct FootprintPart {
     sum: Footprint,
     bytes: usize,
 }

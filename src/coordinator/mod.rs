@@ -9,24 +9,27 @@
 //! The state machines know no clock, no task, no lock and no file; `machine` is all they see of the world.
 
 mod classic;
+mod compat;
 mod consumer;
 mod footprint;
+mod group_state;
 pub mod groups;
 mod ids;
 pub mod machine;
+mod migration;
 mod offsets;
 mod packed;
 pub mod pattern;
 pub mod records;
 pub mod runtime;
 #[cfg(test)]
-mod schedule;
-#[cfg(test)]
 mod simulation;
 #[cfg(test)]
-mod stepped;
+mod test_groups;
 #[cfg(test)]
-mod stepper;
+mod test_schedule;
+#[cfg(test)]
+mod test_shard;
 mod timers;
 pub mod transactions;
 

@@ -17,7 +17,7 @@ const BYTES_PER_OVERHEAD_BYTE: usize = 12;
 
 /// Byte strings by name.
 #[derive(Debug, Default)]
-pub(super) struct PackedMap {
+pub(crate) struct PackedMap {
     /// By the lowest hash that each page covers. The first page, if there is any, has the key 0.
     pages: BTreeMap<u64, Box<[u8]>>,
     hasher: RandomState,
@@ -27,7 +27,7 @@ pub(super) struct PackedMap {
 /// The position of a scan. An entry that is in the map during the whole scan is visited at least
 /// once, whatever else is inserted or removed. The default is a finished scan.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ScanCursor(Option<u64>);
+pub(crate) struct ScanCursor(Option<u64>);
 
 impl ScanCursor {
     pub(super) const START: Self = Self(Some(0));
@@ -177,7 +177,7 @@ fn find<'a>(page: &'a [u8], name: &str) -> Option<Entry<'a>> {
 
 /// Writes a packed value: zigzag varints and length-prefixed bytes.
 #[derive(Debug, Default)]
-pub(super) struct Packer(Vec<u8>);
+pub(crate) struct Packer(Vec<u8>);
 
 impl Packer {
     pub(super) fn int(&mut self, value: impl Into<i64>) {
@@ -209,7 +209,7 @@ impl Packer {
 
 /// Reads what a [`Packer`] of this process wrote, so a mismatch is a bug and panics.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Unpacker<'a>(&'a [u8]);
+pub(crate) struct Unpacker<'a>(&'a [u8]);
 
 impl<'a> Unpacker<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {

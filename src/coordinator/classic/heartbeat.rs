@@ -3,9 +3,9 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::HeartbeatRequest;
 
-use super::group::State;
-use super::step::GroupStep;
+use super::context::GroupStep;
 use crate::coordinator::MemberId;
+use crate::coordinator::group_state::classic::group::State;
 
 impl GroupStep<'_, '_> {
     /// Heartbeat in a group that exists: keeps the session alive, and tells the member to join again.

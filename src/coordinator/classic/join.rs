@@ -6,12 +6,11 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
 
-use super::ClassicTimer;
-use super::answers::{self, Generation};
-use super::group::State;
-use super::member::{Member, Protocols, Waiting};
-use super::step::GroupStep;
-use crate::coordinator::groups::{Call, Client, GroupReply};
+use super::context::GroupStep;
+use super::responses::{self, Generation};
+use crate::coordinator::group_state::classic::group::State;
+use crate::coordinator::group_state::classic::member::{Member, Protocols, Waiting};
+use crate::coordinator::group_state::{Call, ClassicTimer, Client, GroupReply};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{InstanceId, MemberId};
 
@@ -85,11 +84,11 @@ impl GroupStep<'_, '_> {
             // Also a member that was in it: the group has become too large for its limit.
             self.remove(&joining.member_id);
             let error = ResponseError::GroupMaxSizeReached;
-            self.turn.answer(joining.token, answers::join_refused("", error));
+            self.turn.answer(joining.token, responses::join_refused("", error));
             self.complete_join_if_all_have();
         } else if !self.group.supports(&joining.protocol_type, &joining.protocols) {
             let error = ResponseError::InconsistentGroupProtocol;
-            self.turn.answer(joining.token, answers::join_refused(refused, error));
+            self.turn.answer(joining.token, responses::join_refused(refused, error));
         } else if joining.is_unknown() {
             self.join_unknown(joining);
         } else if self.group.pending.get(joining.member_id.as_str()).is_some() {
@@ -113,7 +112,7 @@ impl GroupStep<'_, '_> {
             None if joining.version < KNOWN_ID_SINCE => self.add_member(joining, id),
             None => {
                 let error = ResponseError::MemberIdRequired;
-                self.turn.answer(joining.token, answers::join_refused(id.as_str(), error));
+                self.turn.answer(joining.token, responses::join_refused(id.as_str(), error));
                 self.set_timer(ClassicTimer::Pending(id.clone()), joining.session_timeout_ms);
                 if let Some(oldest) = self.group.add_pending(id) {
                     self.cancel_timer(ClassicTimer::Pending(oldest));
@@ -127,7 +126,7 @@ impl GroupStep<'_, '_> {
         if joining.instance.is_some() {
             // Static members are never pending, so no client does this. Kafka's answer too.
             let error = ResponseError::UnknownServerError;
-            self.turn.answer(joining.token, answers::join_refused("", error));
+            self.turn.answer(joining.token, responses::join_refused("", error));
             return;
         }
         let id = joining.member_id.clone();
@@ -139,7 +138,7 @@ impl GroupStep<'_, '_> {
         let id = joining.member_id.clone();
         let instance = joining.instance.as_ref().map(InstanceId::as_str);
         if let Err(error) = self.group.check_member(id.as_str(), instance) {
-            self.turn.answer(joining.token, answers::join_refused(id.as_str(), error));
+            self.turn.answer(joining.token, responses::join_refused(id.as_str(), error));
             return;
         }
         let is_leader = self.group.is_leader(id.as_str());
@@ -156,7 +155,7 @@ impl GroupStep<'_, '_> {
             }
             State::Empty => {
                 let error = ResponseError::UnknownMemberId;
-                self.turn.answer(joining.token, answers::join_refused(id.as_str(), error));
+                self.turn.answer(joining.token, responses::join_refused(id.as_str(), error));
             }
         }
     }
@@ -187,7 +186,7 @@ impl GroupStep<'_, '_> {
     fn repeat_answer(&mut self, token: Token, id: &MemberId) {
         let mut answer = Generation::of(self.group).joined(id);
         if self.group.is_leader(id.as_str()) {
-            answer.members = answers::subscriptions(self.group);
+            answer.members = responses::subscriptions(self.group);
         }
         self.turn.answer(token, GroupReply::Join(answer));
     }

@@ -5,10 +5,10 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::answers;
-use super::group::State;
-use super::step::GroupStep;
-use crate::coordinator::groups::{Call, GroupReply};
+use super::context::GroupStep;
+use super::responses;
+use crate::coordinator::group_state::classic::group::State;
+use crate::coordinator::group_state::{Call, GroupReply};
 
 /// Since this version there is an answer for each member.
 const MEMBERS_SINCE: i16 = 3;
@@ -29,9 +29,9 @@ pub(in crate::coordinator) fn left(
 ) -> GroupReply {
     let described = members.iter().map(|member| {
         MemberResponse::default()
-            .with_member_id(answers::text(&member.member_id))
-            .with_group_instance_id(member.group_instance_id.as_deref().map(answers::text))
-            .with_error_code(answers::code(outcome(member)))
+            .with_member_id(responses::text(&member.member_id))
+            .with_group_instance_id(member.group_instance_id.as_deref().map(responses::text))
+            .with_error_code(responses::code(outcome(member)))
     });
     let described: Vec<_> = described.collect();
     let answer = LeaveGroupResponse::default();

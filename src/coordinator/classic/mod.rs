@@ -22,60 +22,40 @@
 //! (`UNKNOWN_MEMBER_ID`); Kafka never answers these. Where Kafka's choice follows the order of a hash map, names decide: the first
 //! member by id leads when the leader is gone, the first protocol by name wins a tied vote. A protocol named twice counts once.
 
-pub(super) mod answers;
+mod context;
+mod convert;
 mod describe;
-mod footprint;
-mod group;
 mod heartbeat;
 mod join;
 pub(super) mod leave;
-mod member;
-mod migrate;
 mod offsets;
-mod pending;
 mod persist;
 mod rebalance;
+pub(super) mod responses;
 mod static_members;
-mod step;
-mod subscription;
 mod sync;
 #[cfg(test)]
 mod tests;
 
-pub(super) use describe::{describe, members, protocol_type, state};
-pub(super) use footprint::{join_grows, record_bytes, sync_grows};
-pub use group::ClassicGroup;
-pub use member::{Member, Protocols};
-pub(super) use migrate::{begin, end, rebalance};
+pub(super) use convert::{begin, end, rebalance};
+pub(super) use describe::describe;
 pub(super) use offsets::{
-    OffsetExpiry, check_commit, check_commit_in_transaction, check_delete_offsets, check_fetch,
-    delete, is_subscribed, offset_expiry,
+    OffsetExpiry, check_commit, check_commit_in_transaction, check_delete_offsets, delete,
+    offset_expiry,
 };
-pub(super) use persist::{apply, loaded, restore_if_missing};
+pub(super) use persist::{apply, loaded};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
 };
 
-use super::groups::{Call, GroupReply, GroupTurn, Groups};
+use self::context::GroupStep;
+use self::join::Joining;
+use super::GroupId;
+use super::group_state::classic::group::ClassicGroup;
+use super::group_state::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
 use super::machine::Token;
-use super::{GroupId, MemberId};
-use join::Joining;
-use step::GroupStep;
-
-/// Timers of a group.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum ClassicTimer {
-    /// A member was not heard of.
-    Session(MemberId),
-    /// A member that was given an id did not come back with it.
-    Pending(MemberId),
-    /// Members did not join in time.
-    Join,
-    /// Members did not ask for their assignment in time.
-    Sync,
-}
 
 /// JoinGroup for a group that is not of the new protocol; the answer may come in a later turn.
 pub(super) fn join(
@@ -92,7 +72,7 @@ pub(super) fn join(
         (Ok(()), Some(mut step)) => step.join(joining),
         (Ok(()), None) => no_such_group(turn, &id, &joining),
         (Err(error), _) => {
-            turn.answer(token, answers::join_refused(joining.member_id.as_str(), error));
+            turn.answer(token, responses::join_refused(joining.member_id.as_str(), error));
         }
     }
 }
@@ -106,7 +86,7 @@ pub(super) fn sync(
 ) {
     match find_known(shard, turn, &call.request.group_id) {
         Ok(mut step) => step.sync(&call.request, token),
-        Err(error) => turn.answer(token, answers::sync_refused(error)),
+        Err(error) => turn.answer(token, responses::sync_refused(error)),
     }
 }
 
@@ -119,7 +99,7 @@ pub(super) fn heartbeat(
 ) {
     let found = find_known(shard, turn, &call.request.group_id);
     let outcome = found.and_then(|mut step| step.heartbeat(&call.request));
-    turn.answer(token, answers::heartbeat(outcome));
+    turn.answer(token, responses::heartbeat(outcome));
 }
 
 /// LeaveGroup.
@@ -197,7 +177,7 @@ fn no_such_group(turn: &mut GroupTurn<'_>, id: &GroupId, joining: &Joining) {
     } else {
         ResponseError::UnknownMemberId
     };
-    turn.answer(joining.token, answers::join_refused(joining.member_id.as_str(), error));
+    turn.answer(joining.token, responses::join_refused(joining.member_id.as_str(), error));
 }
 
 /// A group that a request of a member is for: nobody is a member of one that does not exist.

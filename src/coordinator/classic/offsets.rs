@@ -1,13 +1,12 @@
 //! What a group means for its committed offsets: who may commit, and which may go.
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
-use super::group::{ClassicGroup, State};
-use crate::coordinator::groups::{Call, GroupTurn, Groups, GroupsHard};
+use crate::coordinator::group_state::classic::group::{ClassicGroup, State};
+use crate::coordinator::group_state::{Call, GroupTurn, Groups};
 use crate::coordinator::{GroupId, MemberId};
-use crate::types::{Timestamp, TopicName};
+use crate::types::Timestamp;
 
 /// Since this version a commit in the name of a group that does not exist is answered by its own error.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
@@ -88,15 +87,6 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     }
 }
 
-/// Whether offsets of a group of this kind may be read: always. Member and epoch of OffsetFetch 9 are the new protocol's.
-pub(in crate::coordinator) fn check_fetch(
-    hard: &GroupsHard,
-    group: &OffsetFetchRequestGroup,
-) -> Result<(), ResponseError> {
-    let _ = (hard, group);
-    Ok(())
-}
-
 /// Whether OffsetDelete may touch a group: consumers are asked per topic, other members are not understood.
 pub(in crate::coordinator) fn check_delete_offsets(
     shard: &Groups,
@@ -109,20 +99,6 @@ pub(in crate::coordinator) fn check_delete_offsets(
         Some(_) => Ok(()),
         None => Err(ResponseError::GroupIdNotFound),
     }
-}
-
-/// True if a live member of the group subscribes to the topic: its offsets can neither be deleted nor expire. Consumers
-/// whose subscription cannot be read might subscribe to anything.
-pub(in crate::coordinator) fn is_subscribed(
-    shard: &Groups,
-    _hard: &GroupsHard,
-    group: &GroupId,
-    topic: &TopicName,
-) -> bool {
-    shard.classic.get(group).is_some_and(|group| match &group.topics {
-        Some(topics) => topics.contains(topic.as_str()),
-        None => group.has_consumers(),
-    })
 }
 
 /// From when on the retention of the group's offsets counts.

@@ -2,12 +2,11 @@
 
 use kafka_protocol::ResponseError;
 
-use super::ClassicTimer;
-use super::answers::{self, Generation};
-use super::group::{FirstWait, State};
-use super::member::Waiting;
-use super::step::GroupStep;
-use crate::coordinator::groups::GroupReply;
+use super::context::GroupStep;
+use super::responses::{self, Generation};
+use crate::coordinator::group_state::classic::group::{FirstWait, State};
+use crate::coordinator::group_state::classic::member::Waiting;
+use crate::coordinator::group_state::{ClassicTimer, GroupReply};
 
 impl GroupStep<'_, '_> {
     /// Begins a rebalance, or goes on with the one that has begun.
@@ -117,7 +116,7 @@ impl GroupStep<'_, '_> {
             if let Waiting::Join(token) = self.group.set_waiting(&id, Waiting::No) {
                 let mut answer = generation.joined(&id);
                 if self.group.is_leader(id.as_str()) {
-                    answer.members = answers::subscriptions(self.group);
+                    answer.members = responses::subscriptions(self.group);
                 }
                 self.turn.answer(token, GroupReply::Join(answer));
             }

@@ -2,14 +2,13 @@
 
 use kafka_protocol::ResponseError;
 
-use super::ClassicTimer;
-use super::answers::{self, Generation};
-use super::group::State;
+use super::context::GroupStep;
 use super::join::Joining;
-use super::member::Waiting;
-use super::step::GroupStep;
+use super::responses::{self, Generation};
 use crate::coordinator::MemberId;
-use crate::coordinator::groups::GroupReply;
+use crate::coordinator::group_state::classic::group::State;
+use crate::coordinator::group_state::classic::member::Waiting;
+use crate::coordinator::group_state::{ClassicTimer, GroupReply};
 
 /// Since this version a leader can be told that it need not assign anew (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
@@ -47,11 +46,11 @@ impl GroupStep<'_, '_> {
         if joining.version >= SKIP_ASSIGNMENT_SINCE {
             if self.group.is_leader(id.as_str()) {
                 answer.skip_assignment = true;
-                answer.members = answers::subscriptions(self.group);
+                answer.members = responses::subscriptions(self.group);
             }
         } else {
             // A leader that was restarted must not assign, so it is shown its old id as the leader's.
-            answer.leader = old_leader.as_ref().map(answers::member).unwrap_or_default();
+            answer.leader = old_leader.as_ref().map(responses::member).unwrap_or_default();
         }
         self.turn.answer(joining.token, GroupReply::Join(answer));
     }

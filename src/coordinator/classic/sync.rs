@@ -6,12 +6,12 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::SyncGroupRequest;
 
-use super::ClassicTimer;
-use super::answers::{self, Generation};
-use super::group::State;
-use super::member::Waiting;
-use super::step::GroupStep;
+use super::context::GroupStep;
+use super::responses::{self, Generation};
 use crate::coordinator::MemberId;
+use crate::coordinator::group_state::ClassicTimer;
+use crate::coordinator::group_state::classic::group::State;
+use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::machine::Token;
 
 impl GroupStep<'_, '_> {
@@ -19,7 +19,7 @@ impl GroupStep<'_, '_> {
     pub(super) fn sync(&mut self, request: &SyncGroupRequest, token: Token) {
         let id = match self.check_sync(request) {
             Ok(id) => id,
-            Err(error) => return self.turn.answer(token, answers::sync_refused(error)),
+            Err(error) => return self.turn.answer(token, responses::sync_refused(error)),
         };
         match self.group.state {
             State::CompletingRebalance => {
@@ -39,7 +39,7 @@ impl GroupStep<'_, '_> {
             }
             State::PreparingRebalance | State::Empty => {
                 let error = ResponseError::RebalanceInProgress;
-                self.turn.answer(token, answers::sync_refused(error));
+                self.turn.answer(token, responses::sync_refused(error));
             }
         }
     }

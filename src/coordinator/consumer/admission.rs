@@ -3,15 +3,15 @@
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::error::HeartbeatError;
-use super::group::ConsumerGroup;
-use super::member::{JOIN_EPOCH, Member, MemberState, Named};
-use super::partitions::{self, holds};
-use crate::coordinator::groups::GroupSettings;
+use crate::coordinator::group_state::GroupSettings;
+use crate::coordinator::group_state::consumer::group::ConsumerGroup;
+use crate::coordinator::group_state::consumer::member::{JOIN_EPOCH, Member, MemberState, Named};
+use crate::coordinator::group_state::consumer::partitions::{self, holds};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 
 /// Who a heartbeat is from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Visitor {
+pub(in crate::coordinator) enum Visitor {
     /// A member.
     Member(MemberId),
     /// Somebody new.
@@ -22,7 +22,7 @@ pub(super) enum Visitor {
 
 impl Visitor {
     /// The id that it has from now on.
-    pub(super) fn id(&self) -> &MemberId {
+    pub(in crate::coordinator) fn id(&self) -> &MemberId {
         match self {
             Self::Member(id) | Self::New(id) => id,
             Self::Replaces { new, .. } => new,
@@ -32,11 +32,11 @@ impl Visitor {
 
 /// What a heartbeat says of its sender.
 #[derive(Debug)]
-pub(super) struct Caller<'a> {
-    pub(super) group: &'a GroupId,
+pub(in crate::coordinator) struct Caller<'a> {
+    pub(in crate::coordinator) group: &'a GroupId,
     /// As in the request, or made for it where the request has none.
-    pub(super) member: MemberId,
-    pub(super) request: &'a ConsumerGroupHeartbeatRequest,
+    pub(in crate::coordinator) member: MemberId,
+    pub(in crate::coordinator) request: &'a ConsumerGroupHeartbeatRequest,
 }
 
 /// Tells who it is, in a group that may not exist yet: then it is a join.

@@ -6,17 +6,16 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
-use super::consumer_group;
-use super::member::Member;
-use super::partitions::TopicIdPartition;
-use crate::coordinator::groups::{Call, GroupTurn, GroupsHard};
+use crate::coordinator::group_state::consumer::member::Member;
+use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
+use crate::coordinator::group_state::{Call, GroupTurn, GroupsHard, consumer_group};
 use crate::metadata::Image;
 
 /// Since that version OffsetCommit can tell a stale epoch.
 const MEMBER_EPOCHS_SINCE: i16 = 9;
 
 /// A commit of an older epoch counts as well, for partitions that the member has had since then (KIP-1251).
-pub(super) fn check_commit(
+pub(in crate::coordinator) fn check_commit(
     turn: &GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
 ) -> Result<(), ResponseError> {
@@ -48,7 +47,7 @@ fn committed(request: &OffsetCommitRequest) -> impl Iterator<Item = (&str, i32)>
 
 /// As [`check_commit`] for a commit in a transaction, where clients that name no member are taken for none, and versions do not
 /// know of stale epochs.
-pub(super) fn check_commit_in_transaction(
+pub(in crate::coordinator) fn check_commit_in_transaction(
     turn: &GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
 ) -> Result<(), ResponseError> {
@@ -79,7 +78,7 @@ fn has_had(image: &Image, member: &Member, (topic, partition): (&str, i32), epoc
 }
 
 /// OffsetFetch says who asks since version 9, and admin clients never do.
-pub(super) fn check_fetch(
+pub(in crate::coordinator) fn check_fetch(
     hard: &GroupsHard,
     request: &OffsetFetchRequestGroup,
 ) -> Result<(), ResponseError> {

@@ -7,11 +7,10 @@ use kafka_protocol::messages::consumer_group_describe_response::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid as WireUuid;
 
-use super::consumer_group;
-use super::group::ConsumerGroup;
-use super::member::Member;
-use super::partitions::TopicIdPartition;
-use crate::coordinator::groups::{GroupTurn, Groups, check_reply};
+use crate::coordinator::group_state::consumer::group::ConsumerGroup;
+use crate::coordinator::group_state::consumer::member::Member;
+use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
+use crate::coordinator::group_state::{GroupTurn, Groups, check_reply, consumer_group};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
 
@@ -21,7 +20,11 @@ const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 /// For version 1; version 0 has no `member_type`.
-pub(super) fn describe(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> DescribedGroup {
+pub(in crate::coordinator) fn describe(
+    shard: &Groups,
+    turn: &GroupTurn<'_>,
+    id: &GroupId,
+) -> DescribedGroup {
     let response = DescribedGroup::default()
         .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };

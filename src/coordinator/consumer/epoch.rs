@@ -1,8 +1,8 @@
 //! The epoch of a group: what begins a new one.
 
-use super::{consumer_group, metadata_hash, sessions};
+use super::{metadata_hash, sessions};
 use crate::coordinator::GroupId;
-use crate::coordinator::groups::{GroupTurn, Groups};
+use crate::coordinator::group_state::{GroupTurn, Groups, consumer_group};
 use crate::coordinator::pattern::{WorkBudget, topics_matching};
 use crate::coordinator::records::{ConsumerGroupValue, GroupRecord, RegularExpressionValue};
 
@@ -16,7 +16,7 @@ pub(super) enum Bump {
 }
 
 impl Bump {
-    pub(super) fn when(changed: bool) -> Self {
+    pub(in crate::coordinator) fn when(changed: bool) -> Self {
         if changed { Self::Always } else { Self::IfTopicsChanged }
     }
 }

@@ -9,7 +9,7 @@ use crate::coordinator::{GroupId, InstanceId, MemberId};
 /// The outcomes; each has a code of Kafka's, and a text for whoever reads the client's log: Kafka's own where its clients and
 /// tests compare it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum HeartbeatError {
+pub(in crate::coordinator) enum HeartbeatError {
     /// A field that must be set is not, or the reverse.
     #[error("{0}")]
     InvalidRequest(&'static str),
@@ -93,7 +93,7 @@ impl HeartbeatError {
         }
     }
 
-    pub(super) fn response(&self) -> ConsumerGroupHeartbeatResponse {
+    pub(in crate::coordinator) fn response(&self) -> ConsumerGroupHeartbeatResponse {
         ConsumerGroupHeartbeatResponse::default()
             .with_error_code(self.code().code())
             .with_error_message(Some(StrBytes::from_string(self.to_string())))

@@ -1,22 +1,19 @@
 //! Members go: by themselves, or because they were not heard of in time.
 
 use super::epoch::{self, Bump};
-use super::{consumer_group, migrate, timers};
-use crate::coordinator::groups::{GroupTurn, Groups};
+use super::timers;
+use crate::coordinator::group_state::{GroupTurn, Groups, consumer_group};
 use crate::coordinator::records::{GroupRecord, TargetAssignmentValue};
 use crate::coordinator::{GroupId, MemberId};
 use crate::types::Timestamp;
 
 /// Removes members of a group. If those who stay all speak the classic protocol, it becomes a classic group.
-pub(super) fn remove(
+pub(in crate::coordinator) fn remove(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     members: &[MemberId],
 ) {
-    if members.is_empty() || migrate::downgraded(shard, turn, group, members) {
-        return;
-    }
     let patterns = patterns(turn, group, members);
     for member in members {
         write_removal(turn, group, member);

@@ -10,61 +10,42 @@ use uuid::Uuid as WireUuid;
 
 use super::admission::{self, Caller, Visitor};
 use super::error::HeartbeatError;
-use super::member::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
-use super::partitions::{self, Held};
 use super::{
-    consumer_group, fencing, limits_of, migrate, progress, static_members, subscription, target,
-    timers, validate,
+    limits_of, reconciliation, static_members, subscription, target_assignment, timers, validate,
 };
-use crate::coordinator::groups::{Call, GroupReply, GroupTurn, Groups};
-use crate::coordinator::machine::Token;
+use crate::coordinator::group_state::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::coordinator::group_state::consumer::partitions::{self, Held};
+use crate::coordinator::group_state::{Call, GroupTurn, Groups, consumer_group};
 use crate::coordinator::{GroupId, MemberId};
 
 type Request = ConsumerGroupHeartbeatRequest;
 type Response = ConsumerGroupHeartbeatResponse;
 
-pub(super) fn heartbeat(
-    shard: &mut Groups,
-    turn: &mut GroupTurn<'_>,
-    call: &Call<Request>,
-    token: Token,
-) {
-    let response = answer(shard, turn, call).unwrap_or_else(|refused| refused.response());
-    shard.consumer_topics.checked_pattern = None;
-    turn.answer(token, GroupReply::ConsumerHeartbeat(response));
-}
-
-fn answer(
-    shard: &mut Groups,
-    turn: &mut GroupTurn<'_>,
-    call: &Call<Request>,
-) -> Result<Response, HeartbeatError> {
+/// Validates the request and names its sender, generating a member id if the request has none.
+pub(in crate::coordinator) fn identify<'a>(
+    shard: &Groups,
+    turn: &GroupTurn<'_>,
+    group: &'a GroupId,
+    call: &'a Call<Request>,
+) -> Result<Caller<'a>, HeartbeatError> {
     validate::check(&shard.settings, call)?;
     let request = &call.request;
-    let group = GroupId::new(&request.group_id);
     let member = if request.member_id.is_empty() {
         MemberId::new(&turn.new_id().to_string())
     } else {
         MemberId::new(&request.member_id)
     };
-    let caller = Caller { group: &group, member, request };
-    match request.member_epoch {
-        LEAVE_EPOCH | STATIC_LEAVE_EPOCH => leave(shard, turn, &caller),
-        _ => stay(shard, turn, call, &caller),
-    }
+    Ok(Caller { group, member, request })
 }
 
-fn stay(
+/// Handles a heartbeat that joins the group or stays in it. The group must not be a classic one.
+pub(in crate::coordinator) fn join_or_stay(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     call: &Call<Request>,
     caller: &Caller<'_>,
 ) -> Result<Response, HeartbeatError> {
     let group = caller.group;
-    if caller.request.subscribed_topic_regex.is_some() {
-        check_pattern(shard, turn, caller)?;
-    }
-    migrate::open(shard, turn, caller)?;
     let known = consumer_group(turn.hard(), group.as_str());
     let visitor = admission::admit(&shard.settings, known, caller)?;
     if let Visitor::Replaces { old, new } = &visitor {
@@ -72,10 +53,10 @@ fn stay(
     }
     let member = visitor.id();
     let subscribed = subscription::update(shard, turn, group, &visitor, call);
-    target::update(shard, turn, group);
+    target_assignment::update(shard, turn, group);
     let owned = caller.request.topic_partitions.as_deref();
     let reported = || owned.map(|owned| partitions::reported(owned).collect());
-    let moved = progress::advance(turn, group, member, reported, subscribed);
+    let moved = reconciliation::advance(turn, group, member, reported, subscribed);
     let limits = limits_of(shard, turn, group);
     timers::start_session(turn, group, member, limits.session_timeout_ms);
     let must_tell = moved || caller.request.member_epoch == JOIN_EPOCH || is_full(caller.request);
@@ -84,11 +65,14 @@ fn stay(
 }
 
 /// Refuses a pattern that cannot be compiled, from those who may go on; before anything is written.
-fn check_pattern(
+pub(in crate::coordinator) fn check_pattern(
     shard: &mut Groups,
     turn: &GroupTurn<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {
+    if caller.request.subscribed_topic_regex.is_none() {
+        return Ok(());
+    }
     let known = consumer_group(turn.hard(), caller.group.as_str());
     match known {
         Some(_) => drop(admission::admit(&shard.settings, known, caller)?),
@@ -125,11 +109,12 @@ fn assignment(assigned: &[Held]) -> Assignment {
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
-fn leave(
-    shard: &mut Groups,
+/// Handles a heartbeat that leaves the group. Returns the member that the caller must remove, or
+/// `None` for a static member that leaves temporarily and keeps its assignment.
+pub(in crate::coordinator) fn leave(
     turn: &mut GroupTurn<'_>,
     caller: &Caller<'_>,
-) -> Result<Response, HeartbeatError> {
+) -> Result<Option<MemberId>, HeartbeatError> {
     let request = caller.request;
     let group = consumer_group(turn.hard(), caller.group.as_str())
         .ok_or_else(|| HeartbeatError::UnknownGroup(caller.group.clone()))?;
@@ -137,10 +122,7 @@ fn leave(
     let id = id.clone();
     if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_some() {
         static_members::leave_for_a_while(turn, caller.group, &id);
-    } else {
-        fencing::remove(shard, turn, caller.group, &[id]);
+        return Ok(None);
     }
-    Ok(Response::default()
-        .with_member_id(Some(request.member_id.clone()))
-        .with_member_epoch(request.member_epoch))
+    Ok(Some(id))
 }

@@ -16,7 +16,10 @@ use twox_hash::XxHash3_64;
 use crate::metadata::{Image, PartitionState, Topic};
 
 /// Of a group with these topics, which exist.
-pub(super) fn of_group<'a>(image: &Image, topics: impl Iterator<Item = &'a Arc<Topic>>) -> i64 {
+pub(in crate::coordinator) fn of_group<'a>(
+    image: &Image,
+    topics: impl Iterator<Item = &'a Arc<Topic>>,
+) -> i64 {
     let mut topics: Vec<_> = topics.collect();
     if topics.is_empty() {
         return 0;

@@ -1,10 +1,9 @@
 //! Static members (KIP-345) leave for a while and come back under another id, with what they had.
 
-use super::consumer_group;
-use super::member::{Current, STATIC_LEAVE_EPOCH};
-use super::partitions::Holding;
-use super::{fencing, partitions, timers};
-use crate::coordinator::groups::GroupTurn;
+use super::{fencing, timers};
+use crate::coordinator::group_state::consumer::member::{Current, STATIC_LEAVE_EPOCH};
+use crate::coordinator::group_state::consumer::partitions::{self, Holding};
+use crate::coordinator::group_state::{GroupTurn, consumer_group};
 use crate::coordinator::records::{GroupRecord, TargetMemberValue};
 use crate::coordinator::{GroupId, MemberId};
 
@@ -23,7 +22,12 @@ pub(super) fn leave_for_a_while(turn: &mut GroupTurn<'_>, group: &GroupId, id: &
 }
 
 /// The member goes on as `new`, which joins: with the subscription, the target and the partitions of `old`.
-pub(super) fn replace(turn: &mut GroupTurn<'_>, group: &GroupId, old: &MemberId, new: &MemberId) {
+pub(in crate::coordinator) fn replace(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    old: &MemberId,
+    new: &MemberId,
+) {
     let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return };
     let Some(member) = known.member(old.as_str()).cloned() else { return };
     let topic_partitions = partitions::target_to_record(known.target_of(old.as_str()));

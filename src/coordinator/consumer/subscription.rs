@@ -5,10 +5,12 @@ use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use super::admission::Visitor;
 use super::epoch::{self, Bump};
 use super::error::HeartbeatError;
-use super::group::ConsumerGroup;
-use super::member::{new_subscription, pattern as pattern_of};
-use super::{consumer_group, fencing, sessions, timers};
-use crate::coordinator::groups::{Call, Client, GroupTurn, Groups, GroupsHard};
+use super::{fencing, sessions, timers};
+use crate::coordinator::group_state::consumer::group::ConsumerGroup;
+use crate::coordinator::group_state::consumer::member::{new_subscription, pattern as pattern_of};
+use crate::coordinator::group_state::{
+    Call, Client, GroupTurn, Groups, GroupsHard, consumer_group,
+};
 use crate::coordinator::pattern::{WorkBudget, topics_matching};
 use crate::coordinator::records::{ConsumerMemberValue, GroupRecord};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
@@ -20,7 +22,7 @@ const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
 
 /// Whether a heartbeat has changed what its member subscribes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Subscribed {
+pub(in crate::coordinator) enum Subscribed {
     /// To the same.
     AsBefore,
     /// To something else.
@@ -87,15 +89,15 @@ pub(super) fn update(
 
 /// A subscription before and after.
 #[derive(Debug)]
-pub(super) struct Change {
+pub(in crate::coordinator) struct Change {
     /// The member was there before.
-    pub(super) is_known: bool,
-    pub(super) before: ConsumerMemberValue,
-    pub(super) after: ConsumerMemberValue,
+    pub(in crate::coordinator) is_known: bool,
+    pub(in crate::coordinator) before: ConsumerMemberValue,
+    pub(in crate::coordinator) after: ConsumerMemberValue,
 }
 
 /// Writes the member down, then what follows from it.
-pub(super) fn take_over(
+pub(in crate::coordinator) fn take_over(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -240,7 +242,9 @@ fn heard(
 }
 
 /// Names in order, each once. What cannot be the name of a topic is left out: it never becomes one.
-pub(super) fn topic_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<TopicName> {
+pub(in crate::coordinator) fn topic_names<'a>(
+    names: impl Iterator<Item = &'a str>,
+) -> Vec<TopicName> {
     let mut names: Vec<_> = names.filter_map(|name| TopicName::new(name).ok()).collect();
     names.sort_unstable();
     names.dedup();

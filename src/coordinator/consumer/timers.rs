@@ -1,30 +1,23 @@
 //! Deadlines of members.
 
-use super::member::MemberState;
-use super::{ConsumerTimer, consumer_group, fencing, limits_of};
-use crate::coordinator::groups::{GroupTimer, GroupTurn, Groups, HardGroup};
+use super::limits_of;
+use crate::coordinator::group_state::consumer::member::MemberState;
+use crate::coordinator::group_state::{
+    ConsumerTimer, GroupTimer, GroupTurn, Groups, HardGroup, consumer_group,
+};
 use crate::coordinator::{GroupId, MemberId};
 
-/// A member was not heard of, or has not done what it had to, in time.
-pub(super) fn expired(
-    shard: &mut Groups,
-    turn: &mut GroupTurn<'_>,
+/// The member to fence because `timer` has expired, if it is still in the group and still late.
+pub(in crate::coordinator) fn timed_out_member(
+    turn: &GroupTurn<'_>,
     group: &GroupId,
     timer: ConsumerTimer,
-) {
-    let (id, is_due) = match timer {
-        ConsumerTimer::Session(id) | ConsumerTimer::Join(id) | ConsumerTimer::Sync(id) => {
-            (id, true)
-        }
-        ConsumerTimer::Rebalance(id) => {
-            let is_due = must_revoke(turn, group, &id);
-            (id, is_due)
-        }
+) -> Option<MemberId> {
+    let id = match timer {
+        ConsumerTimer::Session(id) | ConsumerTimer::Join(id) | ConsumerTimer::Sync(id) => id,
+        ConsumerTimer::Rebalance(id) => must_revoke(turn, group, &id).then_some(id)?,
     };
-    let known = consumer_group(turn.hard(), group.as_str());
-    if is_due && known.is_some_and(|group| group.member(id.as_str()).is_some()) {
-        fencing::remove(shard, turn, group, &[id]);
-    }
+    consumer_group(turn.hard(), group.as_str())?.member(id.as_str()).is_some().then_some(id)
 }
 
 fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
@@ -63,7 +56,7 @@ fn all_members(turn: &GroupTurn<'_>) -> Vec<(GroupId, MemberId)> {
     turn.hard().groups.iter().flat_map(members).collect()
 }
 
-pub(super) fn start_session(
+pub(in crate::coordinator) fn start_session(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,
@@ -91,7 +84,7 @@ pub(super) fn stop_rebalance(turn: &mut GroupTurn<'_>, group: &GroupId, member: 
 }
 
 /// A member that was told to join again has that long from the first time it was told.
-pub(super) fn start_join_if_none(
+pub(in crate::coordinator) fn start_join_if_none(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,
@@ -103,12 +96,16 @@ pub(super) fn start_join_if_none(
     }
 }
 
-pub(super) fn stop_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
+pub(in crate::coordinator) fn stop_join(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    member: &MemberId,
+) {
     turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Join(member.clone())));
 }
 
 /// A member that has joined must ask for its assignment.
-pub(super) fn start_sync(
+pub(in crate::coordinator) fn start_sync(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,
@@ -118,12 +115,16 @@ pub(super) fn start_sync(
     turn.set_timer(timer, i64::from(timeout_ms));
 }
 
-pub(super) fn stop_sync(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
+pub(in crate::coordinator) fn stop_sync(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    member: &MemberId,
+) {
     turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Sync(member.clone())));
 }
 
 /// Forgets all deadlines of a member.
-pub(super) fn stop(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
+pub(in crate::coordinator) fn stop(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
     for timer in [
         ConsumerTimer::Session(member.clone()),
         ConsumerTimer::Rebalance(member.clone()),

@@ -3,8 +3,10 @@
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
 use super::error::HeartbeatError;
-use super::member::{JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
-use crate::coordinator::groups::{Call, GroupSettings};
+use crate::coordinator::group_state::consumer::member::{
+    JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH,
+};
+use crate::coordinator::group_state::{Call, GroupSettings};
 
 /// Since that version members make their ids themselves.
 const CLIENT_MADE_IDS_SINCE: i16 = 1;

@@ -2,46 +2,19 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
-use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::kind::GroupKind;
 use super::{GroupFilter, GroupReply, GroupSummary, GroupTurn, Groups};
+use crate::coordinator::group_state::GroupKind;
 use crate::coordinator::machine::Token;
-use crate::coordinator::{GroupId, classic, consumer, offsets};
+use crate::coordinator::{GroupId, classic, consumer};
 
 /// First version of DescribeGroups that says that there is no such group; before, it is a dead one.
 const DESCRIBE_NOT_FOUND_FROM: i16 = 6;
 
-/// DeleteGroups: offsets and the group itself, unless it has members. The answer comes when all of it is deleted.
-pub(in crate::coordinator) fn delete(
-    shard: &mut Groups,
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-    token: Token,
-) {
-    let deleted = match GroupKind::of(shard, turn.hard(), group.as_str()) {
-        Some(kind) => {
-            let is_empty = kind.members(shard, turn.hard(), group) == 0;
-            if is_empty && offsets::delete_some(shard, turn, group) == offsets::Progress::More {
-                return offsets::add_group(shard, turn, group, token);
-            }
-            kind.delete(shard, turn, group)
-        }
-        None => Err(ResponseError::GroupIdNotFound),
-    };
-    if deleted.is_ok() {
-        offsets::delete_all(shard, turn, group);
-    }
-    let result = DeletableGroupResult::default()
-        .with_group_id(text(group.as_str()).into())
-        .with_error_code(deleted.err().map_or(0, |error| error.code()));
-    turn.answer(token, GroupReply::DeleteGroup(result));
-}
-
 /// DescribeGroups: also an unknown group has an answer, which depends on the version.
-pub(super) fn describe_classic(
+pub(in crate::coordinator) fn describe_classic(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     version: i16,
@@ -50,7 +23,7 @@ pub(super) fn describe_classic(
 ) {
     let hard = turn.hard();
     let described = match GroupKind::of(shard, hard, group.as_str()) {
-        Some(GroupKind::Classic) => classic::describe(shard, hard, group),
+        Some(GroupKind::Classic) => classic::describe(shard, group),
         Some(GroupKind::Simple) => in_state(group, "Empty"),
         Some(GroupKind::Consumer) => not_classic(version, group, "is not a classic group"),
         None => not_classic(version, group, "not found"),
@@ -74,7 +47,7 @@ fn not_classic(version: i16, group: &GroupId, why: &str) -> DescribedGroup {
 }
 
 /// ConsumerGroupDescribe.
-pub(super) fn describe_consumer(
+pub(in crate::coordinator) fn describe_consumer(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -98,7 +71,7 @@ fn not_consumer(group: &GroupId, why: &str) -> DescribedConsumerGroup {
 }
 
 /// ListGroups. Names of states and types in the filters are lower-case; one that does not exist matches nothing.
-pub(super) fn list(
+pub(in crate::coordinator) fn list(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     states: &[String],
@@ -112,7 +85,7 @@ pub(super) fn list(
 }
 
 /// Every group with all its offsets.
-pub(super) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
+pub(in crate::coordinator) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
     let hard = turn.hard();
     let groups = shard.summaries(hard).map(|group| group.overview(hard)).collect();
     turn.answer(token, GroupReply::Overview(groups));

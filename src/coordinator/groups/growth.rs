@@ -1,29 +1,34 @@
 //! Which commands make a shard larger. They are refused while there is no memory for that; what is known goes on.
 
 use super::{GroupCommand, Groups, GroupsHard, HardGroup};
-use crate::coordinator::{GroupId, classic, consumer, offsets};
+use crate::coordinator::group_state::{classic, consumer};
+use crate::coordinator::offsets;
 
-/// An entry of the map of groups.
-const ENTRY_BYTES: usize = 48;
-
-pub(super) fn grows(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -> bool {
+pub(in crate::coordinator) fn grows(
+    shard: &Groups,
+    hard: &GroupsHard,
+    command: &GroupCommand,
+) -> bool {
     use GroupCommand as Ask;
     match command {
         Ask::Join(call) => match hard.groups.get(call.request.group_id.as_str()) {
-            Some(HardGroup::Consumer(group)) => consumer::join_grows(group, &call.request),
-            _ => classic::join_grows(
+            Some(HardGroup::Consumer(group)) => {
+                consumer::footprint::join_grows(group, &call.request)
+            }
+            _ => classic::footprint::join_grows(
                 shard.classic.get(call.request.group_id.as_str()),
                 &call.request,
             ),
         },
-        Ask::Sync(call) => {
-            classic::sync_grows(shard.classic.get(call.request.group_id.as_str()), &call.request)
-        }
+        Ask::Sync(call) => classic::footprint::sync_grows(
+            shard.classic.get(call.request.group_id.as_str()),
+            &call.request,
+        ),
         Ask::ConsumerHeartbeat(call) => match hard.groups.get(call.request.group_id.as_str()) {
             Some(HardGroup::Consumer(group)) => {
-                consumer::heartbeat_grows(Some(group), &call.request)
+                consumer::footprint::heartbeat_grows(Some(group), &call.request)
             }
-            _ => consumer::heartbeat_grows(None, &call.request),
+            _ => consumer::footprint::heartbeat_grows(None, &call.request),
         },
         Ask::CommitOffsets(call) => offsets::commit_grows(&hard.offsets, &call.request),
         Ask::CommitInTransaction(call) => {
@@ -41,9 +46,4 @@ pub(super) fn grows(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -
         | Ask::List { .. }
         | Ask::Overview => false,
     }
-}
-
-/// What the name of a group takes, with its place in the map.
-pub(super) fn name_bytes(id: &GroupId) -> usize {
-    ENTRY_BYTES + id.as_str().len()
 }

@@ -5,10 +5,13 @@ use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
 use kafka_protocol::protocol::StrBytes;
 
 use super::{GroupCommand, GroupReply, GroupTurn};
-use crate::coordinator::classic::answers;
+use crate::coordinator::classic::responses;
 
 /// The response to a command that is too large.
-pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<GroupReply> {
+pub(in crate::coordinator) fn refusal(
+    turn: &GroupTurn<'_>,
+    command: &GroupCommand,
+) -> Option<GroupReply> {
     let exceeded = |bytes| turn.exceeded_limit(bytes, |limits| limits.record_bytes_max);
     let error = ResponseError::MessageTooLarge;
     match command {
@@ -17,7 +20,7 @@ pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<Gr
             exceeded(
                 protocols.map(|protocol| protocol.name.len() + protocol.metadata.len()).sum(),
             )?;
-            Some(answers::join_refused(&call.request.member_id, error))
+            Some(responses::join_refused(&call.request.member_id, error))
         }
         GroupCommand::ConsumerHeartbeat(call) => {
             let topics = call.request.subscribed_topic_names.iter().flatten();
@@ -30,22 +33,4 @@ pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<Gr
         }
         _ => None,
     }
-}
-
-/// POLICY_VIOLATION, which clients do not retry, if a reply of `bytes` about `group` is too large.
-pub(in crate::coordinator) fn check_reply(
-    turn: &GroupTurn<'_>,
-    group: &str,
-    bytes: usize,
-) -> Result<(), ResponseError> {
-    let Some(limit) = turn.exceeded_limit(bytes, |limits| limits.reply_bytes_max) else {
-        return Ok(());
-    };
-    tracing::warn!(
-        ?group,
-        bytes,
-        limit,
-        "the response about a group is too large for the memory budget and is refused with POLICY_VIOLATION; raise highwater.memory.bytes"
-    );
-    Err(ResponseError::PolicyViolation)
 }

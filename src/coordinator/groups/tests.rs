@@ -2,6 +2,8 @@
 //!
 //! What each of them is answered is held against Apache Kafka over a socket; here it is looked at what it leaves behind.
 
+use std::sync::Arc;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -26,7 +28,8 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::{ResponseError, messages};
 
 use super::*;
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::GroupId;
+use crate::coordinator::test_groups::Stepper;
 
 const GROUP: &str = "g";
 /// A topic that consumers read, and one that nobody reads.

@@ -9,8 +9,8 @@ use kafka_protocol::messages::offset_commit_response::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use super::{admission, deletions};
-use crate::coordinator::groups::{Call, GroupKind, GroupReply, GroupTurn, Groups};
+use super::{bulk_delete, commit_size};
+use crate::coordinator::group_state::{Call, GroupKind, GroupReply, GroupTurn, Groups};
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::{GroupId, classic, consumer};
@@ -31,7 +31,7 @@ pub(in crate::coordinator) fn commit(
         metadata.map(|metadata| topic.name.len() + metadata.map_or(0, str::len))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| admission::check_size(turn, &call.request.group_id, sizes));
+        .and_then(|()| commit_size::check_size(turn, &call.request.group_id, sizes));
     let group = GroupId::new(&call.request.group_id);
     let topics = call.request.topics.iter().map(|topic| match allowed {
         Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),
@@ -47,7 +47,7 @@ fn check(
     call: &Call<OffsetCommitRequest>,
 ) -> Result<(), ResponseError> {
     match GroupKind::of(shard, turn.hard(), &call.request.group_id) {
-        Some(GroupKind::Consumer) => consumer::check_commit(shard, turn, call),
+        Some(GroupKind::Consumer) => consumer::check_commit(turn, call),
         // An empty group: nobody is a member of it, and everybody may commit who does not claim to be one.
         Some(GroupKind::Simple) if call.request.generation_id_or_member_epoch >= 0 => {
             Err(ResponseError::UnknownMemberId)
@@ -80,7 +80,7 @@ fn commit_topic(
             return Err(ResponseError::OffsetMetadataTooLarge);
         }
         let index = PartitionIndex::new(partition.partition_index);
-        deletions::before_commit(shard, turn, group, &topic, index);
+        bulk_delete::before_commit(shard, turn, group, &topic, index);
         turn.write(GroupRecord::OffsetCommit {
             group: group.clone(),
             topic,

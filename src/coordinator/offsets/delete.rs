@@ -9,8 +9,8 @@ use kafka_protocol::messages::offset_delete_response::{
 };
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::deletions;
-use crate::coordinator::groups::{GroupKind, GroupReply, GroupTurn, Groups, GroupsHard};
+use super::bulk_delete;
+use crate::coordinator::group_state::{GroupKind, GroupReply, GroupTurn, Groups, GroupsHard};
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::GroupRecord;
 use crate::coordinator::{GroupId, classic};
@@ -86,11 +86,7 @@ fn answer(
 }
 
 /// Deletes every offset of a group, those of open transactions too.
-pub(in crate::coordinator) fn delete_all(
-    shard: &Groups,
-    turn: &mut GroupTurn<'_>,
-    group: &GroupId,
-) {
+pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &GroupId) {
     let offsets = &turn.hard().offsets;
     let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
     let pending = offsets.pending().of_group(group.as_str());
@@ -108,7 +104,7 @@ pub(in crate::coordinator) fn delete_all(
 pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     let (offsets, image) = (&turn.hard().offsets, turn.image);
     if !shard.deletions.take_notice(image) {
-        return deletions::add_topics(shard, turn, []);
+        return bulk_delete::add_topics(shard, turn, []);
     }
     let committed = offsets.topics().map(|(topic, id)| (topic, *id));
     let pending = offsets.pending().all().map(|(_, topic, id, _)| (topic, id));
@@ -119,7 +115,7 @@ pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) 
             gone.push((topic.clone(), id));
         }
     }
-    deletions::add_topics(shard, turn, gone);
+    bulk_delete::add_topics(shard, turn, gone);
 }
 
 /// The end of an offset.

@@ -3,15 +3,18 @@
 //! Every `offsets.retention.check.interval.ms` all groups are looked through, some in each turn, so that no command waits for
 //! all of them.
 
-use super::delete::tombstone;
-use super::deletions::RECORDS_PER_TURN;
-use super::{CommittedOffset, delete, producers};
-use crate::coordinator::classic::OffsetExpiry;
-use crate::coordinator::groups::{
+use super::bulk_delete::RECORDS_PER_TURN;
+use super::delete::{self, tombstone};
+use super::delete_group::delete_group_metadata;
+use super::producer_expiry;
+use crate::coordinator::GroupId;
+use crate::coordinator::classic::{self, OffsetExpiry};
+use crate::coordinator::group_state::offsets::cleanup::ExpiryRound;
+use crate::coordinator::group_state::offsets::committed::CommittedOffset;
+use crate::coordinator::group_state::{
     GroupKind, GroupTimer, GroupTurn, Groups, GroupsHard, IdleGroup, with_group,
 };
 use crate::coordinator::packed::ScanCursor;
-use crate::coordinator::{GroupId, classic};
 use crate::types::{PartitionIndex, Timestamp, TopicName};
 
 /// Groups and offsets that one turn looks at; a group with more offsets is looked at whole.
@@ -23,27 +26,11 @@ const SCAN_STEP: usize = 64;
 /// Between two turns of a round, so that commands come in between.
 const TURN_GAP_MS: i64 = 1;
 
-/// Groups that are still to be looked at in this round.
-#[derive(Debug, Default)]
-pub struct ExpiryRound {
-    groups: Vec<GroupId>,
-    idle_groups: ScanCursor,
-    packed_offsets: ScanCursor,
-}
-
-impl ExpiryRound {
-    fn is_finished(&self) -> bool {
-        self.groups.is_empty()
-            && self.idle_groups.is_finished()
-            && self.packed_offsets.is_finished()
-    }
-}
-
 /// The shard was just read: drops what belongs to topics that went away meanwhile, and sets the timers of expiry.
 pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
     turn.set_timer(GroupTimer::OffsetExpiry, shard.settings.offsets_retention_check_interval_ms);
-    producers::watch(shard, turn);
+    producer_expiry::watch(shard, turn);
 }
 
 /// Drops offsets whose time has come, and groups that have nothing left.
@@ -130,7 +117,7 @@ fn expire_group(
     }
     if !turn.hard().offsets.has_group(group.as_str()) {
         // One with members stays, which is no error here.
-        let _ = kind.delete(shard, turn, group);
+        let _ = delete_group_metadata(shard, turn, kind, group);
     }
     count
 }

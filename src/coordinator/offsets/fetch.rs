@@ -11,12 +11,13 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{CommittedOffset, CommittedOffsets, Deletions};
-use crate::coordinator::groups::{
+use crate::coordinator::consumer;
+use crate::coordinator::group_state::offsets::cleanup::Deletions;
+use crate::coordinator::group_state::offsets::committed::{CommittedOffset, CommittedOffsets};
+use crate::coordinator::group_state::{
     GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_reply,
 };
 use crate::coordinator::machine::Token;
-use crate::coordinator::{classic, consumer};
 use crate::types::{PartitionIndex, TopicName, Uuid};
 
 /// First version that names topics by id.
@@ -56,8 +57,8 @@ fn check(
 ) -> Result<(), ResponseError> {
     match GroupKind::of(shard, hard, &group.group_id) {
         Some(GroupKind::Consumer) => consumer::check_fetch(hard, group),
-        Some(GroupKind::Classic) => classic::check_fetch(hard, group),
-        Some(GroupKind::Simple) | None => Ok(()),
+        // The member id and epoch of OffsetFetch v9 apply to consumer groups only.
+        Some(GroupKind::Classic | GroupKind::Simple) | None => Ok(()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
-use super::CommittedOffsets;
+use crate::coordinator::group_state::offsets::committed::CommittedOffsets;
 use crate::types::PartitionIndex;
 
 /// Metadata that is not empty may vary up to this length without counting as growth.

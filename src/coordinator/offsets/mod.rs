@@ -12,39 +12,30 @@
 //! itself, of which there is no record. Offsets of topics that were deleted while nobody looked are dropped when the shard is
 //! read.
 
-mod admission;
+mod bulk_delete;
 mod commit;
-mod committed;
+mod commit_size;
 mod delete;
-mod deletions;
+mod delete_group;
 mod expiry;
 mod fetch;
 mod growth;
-mod packing;
-mod pending;
-mod producers;
+mod producer_expiry;
 #[cfg(test)]
 mod tests;
 mod transactional;
-mod verifications;
-mod waiting_commit;
 
+pub(super) use bulk_delete::go_on;
 pub(super) use commit::commit;
-pub(crate) use committed::PACKED_GROUP_BYTES_MAX;
-pub use committed::{CommittedOffset, CommittedOffsets};
-pub(super) use delete::{delete, delete_all};
-pub use deletions::Deletions;
-pub(super) use deletions::{Progress, add_group, delete_some, go_on};
-pub use expiry::ExpiryRound;
+pub(super) use delete::delete;
+pub(super) use delete_group::delete_group;
 pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
-pub use producers::KnownProducers;
-pub(super) use producers::expire_producers;
+pub(super) use producer_expiry::expire_producers;
 pub(super) use transactional::{commit_in_transaction, end, verified};
-pub use verifications::Verifications;
 
-use super::groups::{GroupTurn, Groups};
+use super::group_state::{GroupTurn, Groups};
 
 /// Topics may be gone: drops their offsets.
 pub(super) fn image_changed(shard: &mut Groups, turn: &mut GroupTurn<'_>) {

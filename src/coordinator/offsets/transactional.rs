@@ -15,21 +15,18 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::commit::is_longer;
-use super::producers::{self, Standing};
-use super::verifications::Admission;
-use super::waiting_commit::WaitingCommit;
-use super::{admission, deletions};
-use crate::coordinator::groups::{
+use super::{bulk_delete, commit_size, producer_expiry};
+use crate::coordinator::group_state::offsets::producer_state::Standing;
+use crate::coordinator::group_state::offsets::unverified_commit::{WaitingCommit, producer_of};
+use crate::coordinator::group_state::offsets::verifications::Admission;
+use crate::coordinator::group_state::{
     Call, GroupErrand, GroupKind, GroupReply, GroupTurn, Groups, MarkerError, with_group,
 };
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, classic, consumer};
-use crate::types::{
-    LeaderEpoch, Marker, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
-    Uuid,
-};
+use crate::types::{LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Uuid};
 
 /// First version that knows TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_SINCE: i16 = 4;
@@ -98,16 +95,8 @@ pub(in crate::coordinator) fn end(
     }
     turn.write_marker(marker);
     shard.producers.ended(&marker);
-    producers::watch(shard, turn);
+    producer_expiry::watch(shard, turn);
     Ok(())
-}
-
-/// Who commits.
-pub(super) fn producer_of(request: &TxnOffsetCommitRequest) -> ProducerIdAndEpoch {
-    ProducerIdAndEpoch {
-        id: ProducerId::new(request.producer_id.0),
-        epoch: ProducerEpoch::new(request.producer_epoch),
-    }
 }
 
 /// Kafka's code for a verdict (its `AddPartitionsToTxnManager` and `handleOperationException`).
@@ -141,14 +130,14 @@ fn commit(
         metadata.map(|metadata| topic.name.len() + metadata.map_or(0, str::len))
     });
     let allowed = check(shard, turn, call)
-        .and_then(|()| admission::check_size(turn, &call.request.group_id, sizes));
+        .and_then(|()| commit_size::check_size(turn, &call.request.group_id, sizes));
     if let Err(error) = allowed {
         return refuse(turn, call, token, error);
     }
     let (group, topics) = (GroupId::new(&call.request.group_id), call.request.topics.iter());
     let topics =
         topics.map(|topic| commit_topic(shard, turn, &call.request, &group, topic)).collect();
-    producers::watch(shard, turn);
+    producer_expiry::watch(shard, turn);
     let response = TxnOffsetCommitResponse::default().with_topics(topics);
     turn.answer(token, GroupReply::CommitInTransaction(response));
 }
@@ -201,7 +190,7 @@ fn commit_topic(
             topic_id: topic.id,
         };
         let index = PartitionIndex::new(partition.partition_index);
-        deletions::before_commit(shard, turn, group, &topic.name, index);
+        bulk_delete::before_commit(shard, turn, group, &topic.name, index);
         let record = GroupRecord::OffsetCommit {
             group: group.clone(),
             topic: topic.name.clone(),

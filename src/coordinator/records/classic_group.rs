@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use super::RecordValue;
 use crate::coordinator::{InstanceId, MemberId};
-use crate::metadata::records::wire::{Reader, WireError, Writer};
 use crate::types::Timestamp;
+use crate::types::wire::{StructReader, StructWriter, WireError};
 
 /// A group as it stood after its last rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl RecordValue for ClassicGroupValue {
         3
     }
 
-    fn encode(&self, version: i16, w: &mut Writer) {
+    fn encode(&self, version: i16, w: &mut StructWriter) {
         w.string(&self.protocol_type);
         w.i32(self.generation);
         w.nullable_string(self.protocol.as_deref());
@@ -61,7 +61,7 @@ impl RecordValue for ClassicGroupValue {
         w.no_tags();
     }
 
-    fn decode(version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let value = Self {
             protocol_type: r.string()?,
             generation: r.i32()?,
@@ -79,7 +79,7 @@ impl RecordValue for ClassicGroupValue {
 }
 
 impl ClassicGroupMember {
-    fn encode(&self, version: i16, w: &mut Writer) {
+    fn encode(&self, version: i16, w: &mut StructWriter) {
         w.string(self.member_id.as_str());
         if version >= 3 {
             w.nullable_string(self.group_instance_id.as_ref().map(InstanceId::as_str));
@@ -95,7 +95,7 @@ impl ClassicGroupMember {
         w.no_tags();
     }
 
-    fn decode(version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let member_id = r.text()?.into();
         let group_instance_id =
             if version >= 3 { r.nullable_text()?.map(InstanceId::new) } else { None };

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::RecordValue;
 use crate::coordinator::InstanceId;
-use crate::metadata::records::wire::{Reader, TagUse, Tags, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{PartitionIndex, Timestamp, TopicId, TopicName};
 
 /// Type 3.
@@ -110,14 +110,14 @@ pub struct RegularExpressionValue {
 const PRESENT: u32 = 1;
 
 impl RecordValue for ConsumerGroupValue {
-    fn encode(&self, _version: i16, w: &mut Writer) {
+    fn encode(&self, _version: i16, w: &mut StructWriter) {
         w.i32(self.epoch);
         let mut tags = Tags::default();
-        tags.put_some(0, non_zero(self.metadata_hash), Writer::i64);
+        tags.put_some(0, non_zero(self.metadata_hash), StructWriter::i64);
         w.tags(tags);
     }
 
-    fn decode(_version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let mut value = Self { epoch: r.i32()?, metadata_hash: 0 };
         r.tags(|tag, r| read_tag_0(tag, || r.i64().map(|hash| value.metadata_hash = hash)))?;
         Ok(value)
@@ -125,7 +125,7 @@ impl RecordValue for ConsumerGroupValue {
 }
 
 impl RecordValue for ConsumerMemberValue {
-    fn encode(&self, _version: i16, w: &mut Writer) {
+    fn encode(&self, _version: i16, w: &mut StructWriter) {
         w.nullable_string(self.instance_id.as_ref().map(InstanceId::as_str));
         w.nullable_string(self.rack_id.as_deref());
         w.string(&self.client_id);
@@ -146,7 +146,7 @@ impl RecordValue for ConsumerMemberValue {
         w.tags(tags);
     }
 
-    fn decode(_version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let mut value = Self {
             instance_id: r.nullable_text()?.map(InstanceId::new),
             rack_id: r.nullable_string()?,
@@ -172,7 +172,7 @@ impl RecordValue for ConsumerMemberValue {
 }
 
 impl ClassicMemberMetadata {
-    fn encode(&self, w: &mut Writer) {
+    fn encode(&self, w: &mut StructWriter) {
         w.i32(self.session_timeout_ms);
         w.array_of(&self.supported_protocols, |w, (name, metadata)| {
             w.string(name);
@@ -182,7 +182,7 @@ impl ClassicMemberMetadata {
         w.no_tags();
     }
 
-    fn decode(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let session_timeout_ms = r.i32()?;
         let supported_protocols = r.array_of(|r| {
             let protocol = (r.string()?, Bytes::copy_from_slice(r.bytes()?));
@@ -195,14 +195,14 @@ impl ClassicMemberMetadata {
 }
 
 impl RecordValue for TargetAssignmentValue {
-    fn encode(&self, _version: i16, w: &mut Writer) {
+    fn encode(&self, _version: i16, w: &mut StructWriter) {
         w.i32(self.assignment_epoch);
         let mut tags = Tags::default();
-        tags.put_some(0, non_zero(self.assignment_timestamp.get()), Writer::i64);
+        tags.put_some(0, non_zero(self.assignment_timestamp.get()), StructWriter::i64);
         w.tags(tags);
     }
 
-    fn decode(_version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let assignment_epoch = r.i32()?;
         let mut timestamp = 0;
         r.tags(|tag, r| read_tag_0(tag, || r.i64().map(|made| timestamp = made)))?;
@@ -211,7 +211,7 @@ impl RecordValue for TargetAssignmentValue {
 }
 
 impl RecordValue for TargetMemberValue {
-    fn encode(&self, _version: i16, w: &mut Writer) {
+    fn encode(&self, _version: i16, w: &mut StructWriter) {
         w.array_of(&self.topic_partitions, |w, topic| {
             topic.encode_partitions(w);
             w.no_tags();
@@ -219,7 +219,7 @@ impl RecordValue for TargetMemberValue {
         w.no_tags();
     }
 
-    fn decode(_version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let topic_partitions = r.array_of(|r| {
             let topic = AssignedTopic::decode_partitions(r)?;
             r.no_tags()?;
@@ -231,7 +231,7 @@ impl RecordValue for TargetMemberValue {
 }
 
 impl RecordValue for CurrentAssignmentValue {
-    fn encode(&self, _version: i16, w: &mut Writer) {
+    fn encode(&self, _version: i16, w: &mut StructWriter) {
         w.i32(self.member_epoch);
         w.i32(self.previous_member_epoch);
         w.i8(self.state);
@@ -240,7 +240,7 @@ impl RecordValue for CurrentAssignmentValue {
         w.no_tags();
     }
 
-    fn decode(_version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let value = Self {
             member_epoch: r.i32()?,
             previous_member_epoch: r.i32()?,
@@ -254,12 +254,12 @@ impl RecordValue for CurrentAssignmentValue {
 }
 
 impl AssignedTopic {
-    fn encode_partitions(&self, w: &mut Writer) {
+    fn encode_partitions(&self, w: &mut StructWriter) {
         w.uuid(self.topic_id);
         w.array_of(&self.partitions, |w, partition| w.i32(partition.get()));
     }
 
-    fn decode_partitions(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode_partitions(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         Ok(Self {
             topic_id: r.uuid()?,
             partitions: r.array_of(|r| r.i32().map(PartitionIndex::new))?,
@@ -267,7 +267,7 @@ impl AssignedTopic {
         })
     }
 
-    fn encode_with_epochs(w: &mut Writer, topic: &Self) {
+    fn encode_with_epochs(w: &mut StructWriter, topic: &Self) {
         topic.encode_partitions(w);
         let mut tags = Tags::default();
         let epochs = Some(&topic.assignment_epochs).filter(|epochs| !epochs.is_empty());
@@ -275,11 +275,12 @@ impl AssignedTopic {
         w.tags(tags);
     }
 
-    fn decode_with_epochs(r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode_with_epochs(r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let mut topic = Self::decode_partitions(r)?;
         r.tags(|tag, r| {
             read_tag_0(tag, || {
-                topic.assignment_epochs = r.nullable_array_of(Reader::i32)?.unwrap_or_default();
+                topic.assignment_epochs =
+                    r.nullable_array_of(StructReader::i32)?.unwrap_or_default();
                 Ok(())
             })
         })?;
@@ -288,14 +289,14 @@ impl AssignedTopic {
 }
 
 impl RecordValue for RegularExpressionValue {
-    fn encode(&self, _version: i16, w: &mut Writer) {
+    fn encode(&self, _version: i16, w: &mut StructWriter) {
         w.array_of(&self.topics, |w, name| w.string(name.as_str()));
         w.i64(self.version);
         w.i64(self.timestamp.get());
         w.no_tags();
     }
 
-    fn decode(_version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let value = Self {
             topics: topic_names(r)?,
             version: r.i64()?,
@@ -318,7 +319,7 @@ fn read_tag_0(tag: u32, read: impl FnOnce() -> Result<(), WireError>) -> Result<
 }
 
 /// Names of topics. Kafka takes any text for one; those that no topic can have are left out.
-fn topic_names(r: &mut Reader<'_>) -> Result<Vec<TopicName>, WireError> {
+fn topic_names(r: &mut StructReader<'_>) -> Result<Vec<TopicName>, WireError> {
     let names = r.array_of(|r| r.text().map(|name| TopicName::new(name).ok()))?;
     Ok(names.into_iter().flatten().collect())
 }

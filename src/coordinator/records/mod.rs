@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets` (Kafka's `group-coordinator/src/main/resources/common/message`).
 //!
 //! A key is an `i16` record type and the fields of that type, strings with an `i16` length; a value is an `i16` version and
-//! the fields of that version, in the encoding of [`crate::metadata::records::wire`]. A null value is a tombstone. Types that are not listed here (share and streams groups) are
+//! the fields of that version, in the encoding of [`crate::types::wire`]. A null value is a tombstone. Types that are not listed here (share and streams groups) are
 //! skipped when they are read, and stay in the log.
 
 mod classic_group;
@@ -19,7 +19,7 @@ pub use offset_commit::OffsetCommitValue;
 
 use super::machine::{InvalidRecord, KeyValue};
 use super::{GroupId, MemberId};
-use crate::metadata::records::wire::{Reader, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, WireError};
 use crate::types::{PartitionIndex, TopicName};
 
 /// One record; `value` is `None` in a tombstone.
@@ -65,10 +65,10 @@ trait RecordValue: Sized {
     }
 
     /// Its fields.
-    fn encode(&self, version: i16, w: &mut Writer);
+    fn encode(&self, version: i16, w: &mut StructWriter);
 
     /// The reverse.
-    fn decode(version: i16, r: &mut Reader<'_>) -> Result<Self, WireError>;
+    fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError>;
 }
 
 /// Key and value as Kafka 4.4 writes them.
@@ -109,7 +109,7 @@ pub fn encode(record: &GroupRecord) -> KeyValue {
 /// Never panics, and allocates no more than a small multiple of the bytes. What follows the last field is ignored, as Kafka
 /// does: a log that it can load must load here.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, InvalidRecord> {
-    let mut key = Reader::inflexible(key);
+    let mut key = StructReader::inflexible(key);
     let kind = key.i16().map_err(|error| InvalidRecord(format!("the key: {error}")))?;
     decode_type(kind, &mut key, value)
         .map_err(|error| InvalidRecord(format!("a record of type {kind}: {error}")))
@@ -117,7 +117,7 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, I
 
 fn decode_type(
     kind: i16,
-    key: &mut Reader<'_>,
+    key: &mut StructReader<'_>,
     value: Option<&[u8]>,
 ) -> Result<Option<GroupRecord>, Unreadable> {
     use GroupRecord as R;
@@ -156,8 +156,8 @@ enum Unreadable {
     Version(i16),
 }
 
-fn key_of(kind: i16, group: &GroupId, second: Option<&str>) -> Writer {
-    let mut key = Writer::inflexible();
+fn key_of(kind: i16, group: &GroupId, second: Option<&str>) -> StructWriter {
+    let mut key = StructWriter::inflexible();
     key.i16(kind);
     key.string(group.as_str());
     if let Some(text) = second {
@@ -170,7 +170,7 @@ fn encode_value<V: RecordValue>(value: Option<&V>) -> Option<Vec<u8>> {
     let value = value?;
     let version = value.version();
     let flexible = version >= V::FIRST_FLEXIBLE;
-    let mut writer = if flexible { Writer::default() } else { Writer::inflexible() };
+    let mut writer = if flexible { StructWriter::default() } else { StructWriter::inflexible() };
     writer.i16(version);
     value.encode(version, &mut writer);
     Some(writer.into_bytes())
@@ -178,20 +178,21 @@ fn encode_value<V: RecordValue>(value: Option<&V>) -> Option<Vec<u8>> {
 
 fn decode_value<V: RecordValue>(value: Option<&[u8]>) -> Result<Option<V>, Unreadable> {
     let Some(bytes) = value else { return Ok(None) };
-    let version = Reader::new(bytes).i16()?;
+    let version = StructReader::new(bytes).i16()?;
     if !(0..=V::NEWEST).contains(&version) {
         return Err(Unreadable::Version(version));
     }
     let flexible = version >= V::FIRST_FLEXIBLE;
     // The version was just read.
     let body = &bytes[size_of::<i16>()..];
-    let mut reader = if flexible { Reader::new(body) } else { Reader::inflexible(body) };
+    let mut reader =
+        if flexible { StructReader::new(body) } else { StructReader::inflexible(body) };
     Ok(Some(V::decode(version, &mut reader)?))
 }
 
 /// A value of type 4 that lists no topic.
 fn no_partitions() -> Vec<u8> {
-    let mut writer = Writer::default();
+    let mut writer = StructWriter::default();
     writer.i16(0);
     writer.array_of(&[(); 0], |_, ()| {});
     writer.no_tags();

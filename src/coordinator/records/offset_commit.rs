@@ -11,7 +11,7 @@
 //! them (docs/decisions/18-coordinator-state.md).
 
 use super::RecordValue;
-use crate::metadata::records::wire::{Reader, TagUse, Tags, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 /// A committed offset.
@@ -37,7 +37,7 @@ impl RecordValue for OffsetCommitValue {
         if self.expire_timestamp.is_some() { 1 } else { 4 }
     }
 
-    fn encode(&self, version: i16, w: &mut Writer) {
+    fn encode(&self, version: i16, w: &mut StructWriter) {
         w.i64(self.offset.get());
         if version >= 3 {
             w.i32(self.leader_epoch.get());
@@ -53,12 +53,12 @@ impl RecordValue for OffsetCommitValue {
         if version >= 4 {
             let mut tags = Tags::default();
             let topic_id = Some(self.topic_id).filter(|id| !id.is_zero());
-            tags.put_some(0, topic_id, Writer::uuid);
+            tags.put_some(0, topic_id, StructWriter::uuid);
             w.tags(tags);
         }
     }
 
-    fn decode(version: i16, r: &mut Reader<'_>) -> Result<Self, WireError> {
+    fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let offset = Offset::new(r.i64()?);
         let leader_epoch = if version >= 3 { r.i32()? } else { LeaderEpoch::NONE.get() };
         let mut value = Self {

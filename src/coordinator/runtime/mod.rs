@@ -19,13 +19,13 @@
 //! disagree: the state is thrown away, everyone who waits is sent away, and the next command has the log read again, or an alarm
 //! if none comes: what is under way must go on.
 
-mod alarms;
 mod append;
 mod inspect;
 mod load;
 mod log;
 mod memory;
 mod runner;
+mod scheduler;
 mod shard;
 
 use std::future::Future;
@@ -37,12 +37,12 @@ use parking_lot::RwLock;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use self::alarms::Alarms;
 pub(crate) use self::inspect::{Inspected, ShardView};
 pub use self::log::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
 };
 pub use self::memory::StateMemory;
+use self::scheduler::Alarms;
 use self::shard::Shard;
 use super::machine::Machine;
 use crate::env::{self, Env};
@@ -139,11 +139,12 @@ impl<M: Machine> Coordinator<M> {
     async fn evict_under_pressure(this: Weak<Self>, memory: Arc<StateMemory>) {
         loop {
             memory.eviction_needed().await;
-            match this.upgrade() {
-                Some(coordinator) => coordinator.evict_from_large_shards(),
-                None => return,
-            }
-            tokio::time::sleep(EVICTION_INTERVAL).await;
+            let Some(coordinator) = this.upgrade() else { return };
+            coordinator.evict_from_large_shards();
+            let backoff = coordinator.world.parts.env.clock.sleep(EVICTION_INTERVAL);
+            // The sleeping task must not keep the coordinator alive.
+            drop(coordinator);
+            backoff.await;
         }
     }
 

@@ -22,8 +22,8 @@ use self::consumer_client::ConsumerClient;
 use self::oracle::Oracle;
 use super::groups::{GroupReply, GroupSettings};
 use super::machine::Token;
-use super::schedule::{Schedule, seeds};
-use super::stepper::Stepper;
+use super::test_groups::Stepper;
+use super::test_schedule::{Schedule, seeds};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "g";

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::client::{Client, fetch_offsets};
 use super::{GROUP, PARTITIONS};
 use crate::coordinator::groups::{GroupCommand, GroupReply};
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::test_groups::Stepper;
 use crate::types::TopicId;
 
 pub(super) struct Oracle {

@@ -21,8 +21,8 @@ use super::client::{call, text};
 use super::transactions_model::{Coordinator, Truth};
 use crate::coordinator::groups::{GroupCommand, GroupErrand, GroupReply, GroupSettings};
 use crate::coordinator::machine::{Outcome, Token};
-use crate::coordinator::schedule::{Schedule, seeds};
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_schedule::{Schedule, seeds};
 use crate::env::Random;
 use crate::types::{Marker, ProducerIdAndEpoch, TransactionVersion};
 

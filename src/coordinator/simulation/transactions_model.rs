@@ -19,7 +19,7 @@ use super::transactions::{GROUPS, PARTITIONS};
 use crate::coordinator::groups::{GroupCommand, GroupReply, Groups, VerifyTransaction};
 use crate::coordinator::machine::{Machine, Outcome, Write};
 use crate::coordinator::records::GroupRecord;
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::test_groups::Stepper;
 use crate::coordinator::transactions::TransactionError;
 use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 

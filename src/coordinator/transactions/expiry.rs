@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use super::end::abort;
+use super::end_txn::abort;
 use super::{
-    TransactionRecord, TransactionState, TransactionTimer, TransactionTurn, Transactions, ending,
+    TransactionRecord, TransactionState, TransactionTimer, TransactionTurn, Transactions, markers,
 };
 use crate::coordinator::TransactionalId;
 use crate::coordinator::packed::ScanCursor;
@@ -64,7 +64,7 @@ pub(super) fn timed_out(
     }
     if known.deadline().is_none_or(|deadline| deadline > turn.now.wall) {
         // The clock was set back.
-        return ending::watch(turn, id);
+        return markers::watch(turn, id);
     }
     let producer = known.producer;
     match abort(shard, turn, id, AbortCause::Timeout) {

@@ -8,27 +8,27 @@
 //! `partitions` and `end` decide which of them a request leads to, `ending` brings what is prepared to its end, `waiting`
 //! keeps those that can be answered only then, `expiry` ends what has taken too long and forgets what is not used.
 
+mod add_partitions;
 mod commands;
+mod delayed;
 mod describe;
-mod end;
-mod ending;
+mod end_txn;
 mod error;
 mod expiry;
-mod hard;
-mod init;
-mod partitions;
+mod hard_state;
+mod init_producer_id;
+mod markers;
+mod metadata;
 mod record;
 mod settings;
 #[cfg(test)]
 mod simulation;
 mod state;
 #[cfg(test)]
-mod stepper;
+mod test_coordinator;
 #[cfg(test)]
 mod tests;
 mod topic_ids;
-mod transaction;
-mod waiting;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -39,16 +39,16 @@ pub use commands::{
 };
 pub(crate) use describe::for_each_listed;
 pub use error::TransactionError;
-pub use hard::TransactionsHard;
+pub use hard_state::TransactionsHard;
+pub use metadata::Transaction;
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
 pub use settings::TransactionSettings;
 pub use state::TransactionState;
-pub use transaction::Transaction;
 
-use self::ending::Endings;
+use self::delayed::{Asked, Waiting};
 use self::expiry::ExpiryRound;
+use self::markers::Endings;
 use self::topic_ids::TopicIds;
-use self::waiting::{Asked, Waiting};
 use super::TransactionalId;
 use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 use crate::observe::Metrics;
@@ -129,16 +129,18 @@ impl Transactions {
         use TransactionCommand as Ask;
         use TransactionReply as Reply;
         let verdict = match &asked.command {
-            Ask::InitProducer(ask) => init::init(self, turn, ask).answered(Reply::InitProducer),
+            Ask::InitProducer(ask) => {
+                init_producer_id::init(self, turn, ask).answered(Reply::InitProducer)
+            }
             Ask::AddPartitions(ask) => {
-                partitions::add(self, turn, ask).answered(Reply::AddPartitions)
+                add_partitions::add(self, turn, ask).answered(Reply::AddPartitions)
             }
             Ask::VerifyPartitions(ask) => {
-                Some(Reply::VerifyPartitions(partitions::verify(self, turn, ask)))
+                Some(Reply::VerifyPartitions(add_partitions::verify(self, turn, ask)))
             }
-            Ask::End(ask) => end::end(self, turn, ask).answered(Reply::End),
+            Ask::End(ask) => end_txn::end(self, turn, ask).answered(Reply::End),
             Ask::MarkersWritten { id, errand, partitions } => {
-                ending::markers_written(self, turn, id, *errand, partitions);
+                markers::markers_written(self, turn, id, *errand, partitions);
                 Some(Reply::MarkersWritten)
             }
             Ask::Describe(id) => Some(Reply::Describe(describe::describe(self, turn.hard(), id))),
@@ -147,7 +149,7 @@ impl Transactions {
         };
         match verdict {
             Some(reply) => turn.answer(asked.token, reply),
-            None => waiting::wait(self, turn, asked),
+            None => delayed::wait(self, turn, asked),
         }
     }
 }
@@ -227,13 +229,13 @@ impl Machine for Transactions {
     fn expired(&mut self, turn: &mut TransactionTurn<'_>, timer: TransactionTimer) {
         match timer {
             TransactionTimer::Timeout(id) => expiry::timed_out(self, turn, &id),
-            TransactionTimer::Waiting(id) => waiting::waited_enough(self, turn, id),
+            TransactionTimer::Waiting(id) => delayed::waited_enough(self, turn, id),
             TransactionTimer::Expiry => expiry::expire(self, turn),
         }
     }
 
     fn loaded(&mut self, turn: &mut TransactionTurn<'_>) {
-        ending::loaded(self, turn);
+        markers::loaded(self, turn);
         expiry::loaded(self, turn);
     }
 

@@ -12,7 +12,7 @@ use super::{Transaction, TransactionState};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::machine::{InvalidRecord, KeyValue};
 use crate::metadata::Image;
-use crate::metadata::records::wire::{Reader, TagUse, Tags, WireError, Writer};
+use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{
     PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicName,
     TopicPartition, TransactionVersion,
@@ -52,17 +52,17 @@ impl ValueFormat {
 
 /// Key and value.
 pub fn encode(record: &TransactionRecord) -> KeyValue {
-    let mut key = Writer::inflexible();
+    let mut key = StructWriter::inflexible();
     key.i16(TRANSACTION);
     key.string(record.id.as_str());
     let value = record.value.as_ref().map(|(transaction, format)| match format {
-        ValueFormat::V0 => encode_value(Writer::inflexible(), 0, transaction),
-        ValueFormat::V1 => encode_value(Writer::default(), 1, transaction),
+        ValueFormat::V0 => encode_value(StructWriter::inflexible(), 0, transaction),
+        ValueFormat::V1 => encode_value(StructWriter::default(), 1, transaction),
     });
     KeyValue { key: key.into_bytes(), value }
 }
 
-fn encode_value(mut w: Writer, version: i16, transaction: &Transaction) -> Vec<u8> {
+fn encode_value(mut w: StructWriter, version: i16, transaction: &Transaction) -> Vec<u8> {
     w.i16(version);
     w.i64(transaction.producer.id.get());
     w.i16(transaction.producer.epoch.get());
@@ -91,13 +91,13 @@ fn encode_value(mut w: Writer, version: i16, transaction: &Transaction) -> Vec<u
 fn tags(transaction: &Transaction) -> Tags {
     let mut tags = Tags::default();
     let known = |id: ProducerId| (id != ProducerId::NONE).then(|| id.get());
-    tags.put_some(0, known(transaction.previous_id), Writer::i64);
-    tags.put_some(1, known(transaction.next_id), Writer::i64);
+    tags.put_some(0, known(transaction.previous_id), StructWriter::i64);
+    tags.put_some(1, known(transaction.next_id), StructWriter::i64);
     let rules = (transaction.version == TransactionVersion::V2).then_some(2);
-    tags.put_some(2, rules, Writer::i16);
+    tags.put_some(2, rules, StructWriter::i16);
     let next_epoch = transaction.next_epoch;
     let next_epoch = (next_epoch != ProducerEpoch::NONE).then(|| next_epoch.get());
-    tags.put_some(3, next_epoch, Writer::i16);
+    tags.put_some(3, next_epoch, StructWriter::i16);
     tags
 }
 
@@ -110,7 +110,7 @@ pub fn decode(
     value: Option<&[u8]>,
 ) -> Result<Option<TransactionRecord>, InvalidRecord> {
     let invalid = |error: Unreadable| InvalidRecord(format!("a record of a transaction: {error}"));
-    let mut key = Reader::inflexible(key);
+    let mut key = StructReader::inflexible(key);
     if key.i16().map_err(|error| invalid(error.into()))? != TRANSACTION {
         return Ok(None);
     }
@@ -134,17 +134,17 @@ enum Unreadable {
 }
 
 fn decode_value(bytes: &[u8]) -> Result<(Transaction, ValueFormat), Unreadable> {
-    let version = Reader::new(bytes).i16()?;
+    let version = StructReader::new(bytes).i16()?;
     // The version was just read.
     let body = &bytes[size_of::<i16>()..];
     match version {
-        0 => Ok((decode_fields(&mut Reader::inflexible(body))?, ValueFormat::V0)),
-        1 => Ok((decode_fields(&mut Reader::new(body))?, ValueFormat::V1)),
+        0 => Ok((decode_fields(&mut StructReader::inflexible(body))?, ValueFormat::V0)),
+        1 => Ok((decode_fields(&mut StructReader::new(body))?, ValueFormat::V1)),
         _ => Err(Unreadable::Version(version)),
     }
 }
 
-fn decode_fields(r: &mut Reader<'_>) -> Result<Transaction, Unreadable> {
+fn decode_fields(r: &mut StructReader<'_>) -> Result<Transaction, Unreadable> {
     let id = ProducerId::new(r.i64()?);
     let producer = ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(r.i16()?) };
     if producer.id.get() < 0 || producer.epoch.get() < 0 {
@@ -172,10 +172,10 @@ fn decode_fields(r: &mut Reader<'_>) -> Result<Transaction, Unreadable> {
     Ok(transaction)
 }
 
-fn decode_partitions(r: &mut Reader<'_>) -> Result<Vec<TopicPartition>, Unreadable> {
+fn decode_partitions(r: &mut StructReader<'_>) -> Result<Vec<TopicPartition>, Unreadable> {
     let topics = r.nullable_array_of(|r| {
         let topic = TopicName::new(r.text()?);
-        let partitions = r.array_of(Reader::i32)?;
+        let partitions = r.array_of(StructReader::i32)?;
         r.no_tags()?;
         Ok((topic, partitions))
     })?;
@@ -193,7 +193,7 @@ fn decode_partitions(r: &mut Reader<'_>) -> Result<Vec<TopicPartition>, Unreadab
     Ok(all)
 }
 
-fn decode_tags(r: &mut Reader<'_>, transaction: &mut Transaction) -> Result<(), WireError> {
+fn decode_tags(r: &mut StructReader<'_>, transaction: &mut Transaction) -> Result<(), WireError> {
     r.tags(|tag, r| {
         match tag {
             0 => transaction.previous_id = ProducerId::new(r.i64()?),

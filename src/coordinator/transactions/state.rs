@@ -50,11 +50,6 @@ impl TransactionState {
         }
     }
 
-    /// The reverse of [`Self::name`], which is case-sensitive as in Kafka.
-    pub fn of_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.name() == name)
-    }
-
     /// As records call it.
     pub(super) fn id(self) -> i8 {
         self as i8

@@ -5,6 +5,8 @@ use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use super::*;
 use crate::coordinator::Footprint;
 use crate::coordinator::classic::{self, OffsetExpiry};
+use crate::coordinator::group_state::GroupKind;
+use crate::coordinator::group_state::classic::restore::restored;
 use crate::types::{Timestamp, TopicName};
 
 fn commit_request(member: &Consumer) -> OffsetCommitRequest {
@@ -32,7 +34,7 @@ impl Bench {
     fn is_subscribed(&self, topic: &str) -> bool {
         let topic = TopicName::new(topic).expect("a legal name");
         let (groups, hard) = (&self.stepper.machine, &self.stepper.hard);
-        classic::is_subscribed(groups, hard, &GroupId::new(GROUP), &topic)
+        GroupKind::Classic.is_subscribed(groups, hard, &GroupId::new(GROUP), &topic)
     }
 
     fn offset_expiry(&self) -> OffsetExpiry {
@@ -169,7 +171,7 @@ fn retention_counts_from_the_time_at_which_the_last_member_left() {
     assert_eq!(bench.check_delete_offsets(), Ok(()));
     let mut value = bench.written().expect("a group").clone();
     value.current_state_timestamp = Timestamp::new(-1);
-    let old = classic::persist::restored(&GroupId::new(GROUP), &value, &Footprint::default());
+    let old = restored(&GroupId::new(GROUP), &value, &Footprint::default());
     bench.stepper.machine.classic.insert(GroupId::new(GROUP), old);
     assert_eq!(bench.offset_expiry(), OffsetExpiry::Committed, "a record that does not say");
 }

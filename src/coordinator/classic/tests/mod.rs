@@ -2,15 +2,15 @@
 
 mod bad_input;
 mod commit;
+mod convert;
 mod describe;
 mod heartbeat;
 mod join;
+mod large_groups;
 mod leave;
-mod life;
-mod many;
-mod migrate;
 mod pending;
 mod random;
+mod restart;
 mod static_members;
 mod sync;
 
@@ -28,12 +28,13 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::GroupId;
+use crate::coordinator::group_state::GroupKind;
 use crate::coordinator::groups::{
     Call, Client, GroupCommand, GroupReply, GroupSettings, HardGroup,
 };
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::ClassicGroupValue;
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::test_groups::Stepper;
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
@@ -277,11 +278,11 @@ impl Bench {
 
     /// The group as ListGroups names its state; `Dead` if there is none.
     fn state(&self) -> &'static str {
-        super::state(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
+        GroupKind::Consumer.state(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
     }
 
     fn size(&self) -> usize {
-        super::members(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
+        GroupKind::Consumer.members(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
     }
 
     fn group(&self) -> &super::ClassicGroup {

@@ -1,7 +1,7 @@
 //! Ids that were given out, and what becomes of them.
 
-use super::super::pending::PENDING_MAX;
 use super::*;
+use crate::coordinator::group_state::classic::pending::PENDING_MAX;
 
 #[test]
 fn a_group_waits_for_so_many_ids_and_the_oldest_makes_way() {

@@ -273,7 +273,10 @@ impl World {
         assert!(group.leader.iter().all(|leader| group.has_member(leader.as_str())));
         assert!(group.unsynced.iter().all(|id| group.has_member(id.as_str())));
         assert!(group.pending.iter().all(|id| !group.has_member(id.as_str())));
-        assert_eq!(group.state == super::super::group::State::Empty, group.is_settled_empty());
+        assert_eq!(
+            group.state == crate::coordinator::group_state::classic::group::State::Empty,
+            group.is_settled_empty()
+        );
         for (id, member) in group.members() {
             let known = member.instance.as_ref().map(|it| group.static_member(it.as_str()));
             assert!(known.is_none_or(|known| known == Some(id)), "an instance has one member");
@@ -313,7 +316,8 @@ impl World {
 impl super::super::ClassicGroup {
     /// `Empty` and nothing else.
     fn is_settled_empty(&self) -> bool {
-        self.members().len() == 0 && self.state == super::super::group::State::Empty
+        self.members().len() == 0
+            && self.state == crate::coordinator::group_state::classic::group::State::Empty
     }
 }
 

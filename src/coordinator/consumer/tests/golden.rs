@@ -83,7 +83,7 @@ fn kafkas() -> Vec<KeyValue> {
 
 fn bench() -> Bench {
     let mut bench = Bench::new();
-    let partitions = (0..4).map(|_| crate::coordinator::stepper::partition()).collect();
+    let partitions = (0..4).map(|_| crate::coordinator::test_groups::partition()).collect();
     let name = TopicName::new("t1").expect("a name");
     let topic = Arc::new(Topic { id: TopicId::from_bytes(TOPIC), name: name.clone(), partitions });
     let image = &mut bench.stepper.image;

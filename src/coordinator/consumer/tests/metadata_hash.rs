@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::metadata_hash::of_group;
-use crate::coordinator::stepper::partition;
+use crate::coordinator::test_groups::partition;
 use crate::metadata::{Image, Topic};
 use crate::types::{TopicName, Uuid};
 

@@ -10,9 +10,11 @@ use kafka_protocol::messages::{
     SyncGroupResponse,
 };
 
-use super::super::embedded::{NamedPartitions, read_assignment, write_assignment};
 use super::*;
 use crate::coordinator::groups::Migration;
+use crate::coordinator::migration::consumer_protocol::{
+    NamedPartitions, read_assignment, write_assignment,
+};
 
 const CLASSIC_SESSION_MS: i32 = 10_000;
 

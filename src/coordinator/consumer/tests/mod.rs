@@ -1,14 +1,13 @@
 //! Groups of the new protocol, stepped through with a manual clock. Expected values are Kafka 4.4's.
 
-mod assign;
+mod assignor;
 mod bad_input;
 mod commit;
+mod consumer_protocol;
 mod describe;
-mod embedded;
 mod golden;
 mod heartbeat;
-mod life;
-mod many;
+mod large_groups;
 mod metadata;
 mod metadata_hash;
 mod migration;
@@ -17,6 +16,7 @@ mod random;
 mod reconcile;
 mod regular_expression;
 mod static_members;
+mod timeouts;
 
 use std::collections::BTreeSet;
 
@@ -28,13 +28,13 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid as WireUuid;
 
-use super::group::ConsumerGroup;
+use crate::coordinator::group_state::consumer::group::ConsumerGroup;
 use crate::coordinator::groups::{
     Call, Client, GroupCommand, GroupReply, GroupSettings, Groups, HardGroup,
 };
 use crate::coordinator::machine::Machine;
 use crate::coordinator::records::GroupRecord;
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::test_groups::Stepper;
 use crate::types::TopicId;
 
 const GROUP: &str = "g";

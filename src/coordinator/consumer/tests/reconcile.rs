@@ -1,8 +1,10 @@
 //! Each step of a member towards its target (the cases of Kafka's `CurrentAssignmentBuilder`).
 
-use super::super::member::{Current, Member, MemberState};
-use super::super::partitions::{Held, Holding, Owners, TopicIdPartition};
-use super::super::reconcile::{Surroundings, step};
+use crate::coordinator::consumer::current_assignment::{Surroundings, step};
+use crate::coordinator::group_state::consumer::member::{Current, Member, MemberState};
+use crate::coordinator::group_state::consumer::partitions::{
+    Held, Holding, Owners, TopicIdPartition,
+};
 use crate::types::{TopicId, Uuid};
 
 const TOPIC: TopicId = Uuid::from_bytes([1; 16]);

@@ -2,9 +2,9 @@
 
 mod admin;
 mod commit;
-mod counts;
 mod expiry;
 mod idle;
+mod metrics;
 mod model;
 mod pending;
 mod recreated;
@@ -29,7 +29,7 @@ use kafka_protocol::messages::{JoinGroupRequest, OffsetCommitRequest, OffsetDele
 use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::groups::{Call, Client, GroupCommand, GroupReply, GroupSettings};
-use crate::coordinator::stepper::Stepper;
+use crate::coordinator::test_groups::Stepper;
 
 const HOUR_MS: u64 = 3_600_000;
 

@@ -3,16 +3,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::super::stepper::Stepper;
 use super::super::{
     Partitions, TransactionCommand, TransactionReply, TransactionState, WriteMarkers,
 };
 use super::oracle::Oracle;
 use super::partition::{Partition, Verdict};
-use super::program::{Answer, Request, WriteError, Writing};
+use super::producer::{Answer, Request, WriteError, Writing};
 use super::{Exchange, PARTITIONS, name_of, number_of};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::machine::Token;
+use crate::coordinator::transactions::test_coordinator::Stepper;
 use crate::env::{Random, SeededRandom};
 use crate::types::{TopicPartition, TransactionVersion};
 

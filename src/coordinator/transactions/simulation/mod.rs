@@ -13,14 +13,14 @@
 mod broker;
 mod oracle;
 mod partition;
-mod program;
+mod producer;
 
 use self::broker::{Broker, Released};
 use self::oracle::{Fate, Oracle};
-use self::program::{Answer, Life, Program, Request};
+use self::producer::{Answer, Life, Program, Request};
 use super::TransactionReply;
-use super::stepper::at;
-use crate::coordinator::schedule::{Schedule, seeds};
+use super::test_coordinator::at;
+use crate::coordinator::test_schedule::{Schedule, seeds};
 use crate::types::{TopicPartition, TransactionVersion};
 
 const PARTITIONS: usize = 4;

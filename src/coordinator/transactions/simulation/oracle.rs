@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::partition::{Entry, Partition};
-use super::program::Life;
+use super::producer::Life;
 use crate::types::{ProducerId, ProducerIdAndEpoch};
 
 /// What a program knows of the end of one of its transactions.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::super::stepper::producer;
+use crate::coordinator::transactions::test_coordinator::producer;
 use crate::types::{Outcome, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
 /// One record that a producer wants to have written.

@@ -1,20 +1,20 @@
 //! A shard of transactions, step by step.
 
+mod delayed;
 mod describe;
-mod ending;
 mod eviction;
 mod expiry;
 mod init;
-mod life;
+mod lifecycle;
+mod markers;
 mod overflow;
 mod record;
 mod recreated;
-mod table;
-mod waiting;
+mod transitions;
 
 use std::sync::Arc;
 
-use super::stepper::*;
+use super::test_coordinator::*;
 use super::*;
 use crate::coordinator::machine::Token;
 use crate::types::Outcome::{Abort, Commit};

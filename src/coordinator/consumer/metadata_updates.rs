@@ -1,0 +1,44 @@
+//! Topics come, grow and go: the groups that this concerns look at them with their next heartbeat.
+
+use std::sync::Arc;
+
+use crate::coordinator::GroupId;
+use crate::coordinator::group_state::consumer::group::ConsumerGroup;
+use crate::coordinator::group_state::consumer::seen_topics::Topics;
+use crate::coordinator::group_state::{GroupTurn, Groups, HardGroup};
+use crate::types::TopicName;
+
+/// Marks the groups that subscribe to a topic that is another one than before. Costs a look-up for each subscribed topic.
+pub(in crate::coordinator) fn image_changed(shard: &mut Groups, turn: &GroupTurn<'_>) {
+    if Arc::ptr_eq(&shard.consumer_topics.topics, &turn.image.topics) {
+        return;
+    }
+    let before = see(shard, turn);
+    for (id, group) in &turn.hard().groups {
+        if let HardGroup::Consumer(group) = group
+            && is_concerned(group, &before, &turn.image.topics)
+        {
+            mark(shard, id);
+        }
+    }
+}
+
+/// Takes note of the topics there are; returns those there were.
+pub(super) fn see(shard: &mut Groups, turn: &GroupTurn<'_>) -> Topics {
+    let seen = &mut shard.consumer_topics;
+    seen.changed_at = turn.image.end_offset.get();
+    std::mem::replace(&mut seen.topics, Arc::clone(&turn.image.topics))
+}
+
+fn is_concerned(group: &ConsumerGroup, before: &Topics, after: &Topics) -> bool {
+    let is_other = |name: &TopicName| match (before.get(name), after.get(name)) {
+        (Some(before), Some(after)) => !Arc::ptr_eq(before, after),
+        (None, None) => false,
+        (Some(_), None) | (None, Some(_)) => true,
+    };
+    group.topics().any(|(name, _)| is_other(name))
+}
+
+fn mark(shard: &mut Groups, id: &GroupId) {
+    super::sessions(shard, id).refresh_metadata = true;
+}

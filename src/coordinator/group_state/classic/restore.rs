@@ -1,0 +1,56 @@
+//! Rebuilds the soft state of a classic group from its record.
+
+use std::sync::Arc;
+
+use super::group::{ClassicGroup, State};
+use super::member::{Member, Protocols};
+use crate::coordinator::group_state::Client;
+use crate::coordinator::records::{ClassicGroupMember, ClassicGroupValue};
+use crate::coordinator::{Footprint, GroupId, MemberId};
+use crate::types::Timestamp;
+
+/// The group of a record: `Stable` with members, else `Empty`. Each member speaks the protocol of the group only.
+pub(crate) fn restored(
+    id: &GroupId,
+    value: &ClassicGroupValue,
+    footprint: &Footprint,
+) -> ClassicGroup {
+    let mut group = ClassicGroup::new(id.clone(), Timestamp::new(-1), footprint);
+    let protocol_type: Arc<str> = value.protocol_type.as_str().into();
+    let is_typed = !protocol_type.is_empty();
+    group.generation = value.generation;
+    group.protocol_type = is_typed.then(|| Arc::clone(&protocol_type));
+    group.protocol = value.protocol.as_deref().map(Arc::from);
+    let is_known = |leader: &&MemberId| value.members.iter().any(|it| it.member_id == **leader);
+    group.leader = value.leader.as_ref().filter(is_known).cloned();
+    let protocol = group.protocol.clone().unwrap_or_else(|| Arc::from(""));
+    for member in &value.members {
+        if !group.has_member(member.member_id.as_str()) {
+            let restored = restored_member(member, &protocol);
+            group.add(member.member_id.clone(), &protocol_type, restored);
+        }
+    }
+    let is_empty = value.members.is_empty();
+    let state = if is_empty { State::Empty } else { State::Stable };
+    group.enter(state, value.current_state_timestamp);
+    group.topics = group.subscribed_topics();
+    group
+}
+
+fn restored_member(value: &ClassicGroupMember, protocol: &Arc<str>) -> Member {
+    let client =
+        Client { id: value.client_id.as_str().into(), host: value.client_host.as_str().into() };
+    let protocols = Protocols::new([(Arc::clone(protocol), value.subscription.clone())]);
+    // Records of Kafka before 0.10.1 have one time-out for both.
+    let has_own_timeout = value.rebalance_timeout_ms != -1;
+    Member {
+        instance: value.group_instance_id.clone(),
+        rebalance_timeout_ms: match has_own_timeout {
+            true => value.rebalance_timeout_ms,
+            false => value.session_timeout_ms,
+        },
+        session_timeout_ms: value.session_timeout_ms,
+        assignment: value.assignment.clone(),
+        ..Member::new(client, protocols)
+    }
+}

@@ -1,0 +1,137 @@
+//! Groups without members are kept packed, and unpacked while a command or a timer works on them.
+//!
+//! Packing changes the representation, never the meaning, of the hard state. It also happens in
+//! `apply`, so that loading a shard takes no more memory than serving it. The group that was used
+//! last stays unpacked until another one is used.
+
+use super::classic::group::ClassicGroup;
+use super::classic::restore::restored;
+use super::consumer::group::ConsumerGroup;
+use super::{GroupKind, GroupTurn, Groups, GroupsHard, HardGroup};
+use crate::coordinator::GroupId;
+use crate::coordinator::packed::{Packer, Unpacker};
+use crate::coordinator::records::ClassicGroupValue;
+use crate::types::Timestamp;
+
+const CLASSIC: usize = 0;
+const CONSUMER: usize = 1;
+
+/// What listings and expiry need to know of a packed group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IdleGroup<'a> {
+    pub(crate) kind: GroupKind,
+    pub(crate) protocol_type: &'a str,
+    /// When the last member of a classic group left; negative if that is not known.
+    pub(crate) empty_since: Timestamp,
+}
+
+/// Runs `work` while the group `id`, if there is one, is unpacked.
+pub(crate) fn with_group<T>(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    id: &str,
+    work: impl FnOnce(&mut Groups, &mut GroupTurn<'_>) -> T,
+) -> T {
+    let used_before = turn.hard().last_used.clone();
+    if !turn.hard().groups.contains_key(id) && turn.hard().idle.contains(id) {
+        let id = GroupId::new(id);
+        turn.representation().unpack(&id);
+        restore_if_missing(shard, turn.hard(), &id);
+    }
+    let result = work(shard, turn);
+    if let Some(before) = used_before.filter(|before| !turn.hard().groups.contains_key(before)) {
+        drop_soft_state(shard, &before);
+    }
+    result
+}
+
+/// An empty group was unpacked: it gets its soft state back.
+fn restore_if_missing(shard: &mut Groups, hard: &GroupsHard, id: &GroupId) {
+    if let Some(HardGroup::Classic(value)) = hard.groups.get(id)
+        && !shard.classic.contains_key(id)
+    {
+        shard.classic.insert(id.clone(), restored(id, value, &shard.footprint));
+    }
+}
+
+/// The group is packed or deleted. Members that no record has yet keep a classic group alive.
+fn drop_soft_state(shard: &mut Groups, id: &GroupId) {
+    shard.consumer.remove(id);
+    if shard.classic.get(id).is_some_and(ClassicGroup::is_idle) {
+        shard.classic.remove(id);
+        if shard.classic.capacity() > 4 * shard.classic.len() + 16 {
+            shard.classic.shrink_to(2 * shard.classic.len() + 4);
+        }
+    }
+}
+
+impl GroupsHard {
+    /// Makes `id` the group that was used last: packs the previous one if it is empty, and unpacks
+    /// this one if it is packed.
+    pub(crate) fn unpack(&mut self, id: &GroupId) {
+        if self.last_used.as_ref() == Some(id) {
+            return;
+        }
+        self.pack_last_used();
+        self.last_used = Some(id.clone());
+        if let Some(packed) = self.idle.remove(id.as_str()) {
+            self.put(id, unpack(&packed));
+        }
+    }
+
+    pub(crate) fn pack_last_used(&mut self) {
+        let Some(id) = self.last_used.take() else { return };
+        if let Some(packed) = self.groups.get(&id).and_then(pack) {
+            self.remove(&id);
+            self.idle.insert(id.as_str(), packed.as_bytes());
+        }
+    }
+}
+
+impl<'a> IdleGroup<'a> {
+    pub(crate) fn of(packed: &'a [u8]) -> Self {
+        let mut fields = Unpacker::new(packed);
+        if fields.count() == CONSUMER {
+            let kind = GroupKind::Consumer;
+            return Self { kind, protocol_type: "consumer", empty_since: Timestamp::NONE };
+        }
+        let (protocol_type, empty_since) = (fields.text(), Timestamp::new(fields.int()));
+        Self { kind: GroupKind::Classic, protocol_type, empty_since }
+    }
+}
+
+/// `None` for a group that is not empty.
+fn pack(group: &HardGroup) -> Option<Packer> {
+    let mut packer = Packer::default();
+    match group {
+        HardGroup::Classic(value) if value.members.is_empty() => {
+            packer.count(CLASSIC);
+            packer.bytes(value.protocol_type.as_bytes());
+            packer.int(value.current_state_timestamp.get());
+            packer.int(value.generation);
+            packer.count(usize::from(value.protocol.is_some()));
+            value.protocol.iter().for_each(|protocol| packer.bytes(protocol.as_bytes()));
+        }
+        HardGroup::Consumer(group) if group.is_idle() => {
+            packer.count(CONSUMER);
+            group.pack(&mut packer);
+        }
+        HardGroup::Classic(_) | HardGroup::Consumer(_) => return None,
+    }
+    Some(packer)
+}
+
+fn unpack(packed: &[u8]) -> HardGroup {
+    let mut fields = Unpacker::new(packed);
+    if fields.count() == CONSUMER {
+        return HardGroup::Consumer(Box::new(ConsumerGroup::unpack(&mut fields)));
+    }
+    HardGroup::Classic(ClassicGroupValue {
+        protocol_type: fields.text().to_owned(),
+        current_state_timestamp: Timestamp::new(fields.int()),
+        generation: fields.int(),
+        protocol: (fields.count() == 1).then(|| fields.text().to_owned()),
+        leader: None,
+        members: Vec::new(),
+    })
+}

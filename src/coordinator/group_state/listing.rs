@@ -1,0 +1,127 @@
+//! All groups of a shard, packed or not, as ListGroups and metrics show them.
+
+use std::ops::Deref;
+
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::protocol::StrBytes;
+
+use super::idle::IdleGroup;
+use super::{GroupKind, GroupOverview, Groups, GroupsHard};
+use crate::coordinator::GroupId;
+use crate::types::TopicPartition;
+
+/// A group, borrowed from its shard.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GroupSummary<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) group_type: &'static str,
+    pub(crate) state: &'static str,
+    pub(crate) protocol_type: &'a str,
+    pub(crate) members: usize,
+}
+
+/// The filters of ListGroups. A name that is no state or type matches nothing.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupFilter {
+    states: Option<Vec<&'static str>>,
+    types: Option<Vec<&'static str>>,
+}
+
+const STATES: [&str; 6] =
+    ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling"];
+
+impl GroupFilter {
+    /// An empty list matches everything. Case and surrounding blanks are ignored.
+    pub(crate) fn new<S: Deref<Target = str>>(states: &[S], types: &[S]) -> Self {
+        let select = |wanted: &[S], known: &[&'static str]| {
+            let is_wanted =
+                |name: &&str| wanted.iter().any(|it| it.trim().eq_ignore_ascii_case(name));
+            (!wanted.is_empty()).then(|| known.iter().copied().filter(is_wanted).collect())
+        };
+        Self { states: select(states, &STATES), types: select(types, &["classic", "consumer"]) }
+    }
+
+    pub(crate) fn matches(&self, group: &GroupSummary<'_>) -> bool {
+        self.states.as_ref().is_none_or(|states| states.contains(&group.state))
+            && self.types.as_ref().is_none_or(|types| types.contains(&group.group_type))
+    }
+}
+
+impl Groups {
+    /// Every group of the shard, once.
+    pub(crate) fn summaries<'a>(
+        &'a self,
+        hard: &'a GroupsHard,
+    ) -> impl Iterator<Item = GroupSummary<'a>> {
+        let unpacked = self.unpacked_ids(hard).filter_map(|id| self.summary(hard, id));
+        let packed = hard.idle.iter().filter(|(id, _)| !self.classic.contains_key(*id));
+        let packed = packed.map(|(id, packed)| {
+            let IdleGroup { kind, protocol_type, .. } = IdleGroup::of(packed);
+            GroupSummary::empty(id, kind, protocol_type)
+        });
+        let simple = hard.offsets.group_names().filter(|id| !self.has_record(hard, id));
+        unpacked
+            .chain(packed)
+            .chain(simple.map(|id| GroupSummary::empty(id, GroupKind::Simple, "")))
+    }
+
+    /// Groups of either protocol that are not packed, once each.
+    pub(crate) fn unpacked_ids<'a>(
+        &'a self,
+        hard: &'a GroupsHard,
+    ) -> impl Iterator<Item = &'a GroupId> {
+        hard.groups.keys().chain(self.classic.keys().filter(|id| !hard.groups.contains_key(*id)))
+    }
+
+    /// False for a group that has nothing but offsets.
+    pub(crate) fn has_record(&self, hard: &GroupsHard, id: &str) -> bool {
+        hard.groups.contains_key(id) || self.classic.contains_key(id) || hard.idle.contains(id)
+    }
+
+    /// The `protocol.type` of a classic group; empty if no member has ever joined it.
+    pub(crate) fn classic_protocol_type(&self, id: &GroupId) -> &str {
+        self.classic.get(id).and_then(|group| group.protocol_type.as_deref()).unwrap_or("")
+    }
+
+    fn summary<'a>(&'a self, hard: &GroupsHard, id: &'a GroupId) -> Option<GroupSummary<'a>> {
+        let kind = GroupKind::of(self, hard, id.as_str())?;
+        Some(GroupSummary {
+            id: id.as_str(),
+            group_type: kind.group_type(),
+            state: kind.state(self, hard, id),
+            protocol_type: match kind {
+                GroupKind::Consumer => "consumer",
+                GroupKind::Classic | GroupKind::Simple => self.classic_protocol_type(id),
+            },
+            members: kind.members(self, hard, id),
+        })
+    }
+}
+
+impl<'a> GroupSummary<'a> {
+    fn empty(id: &'a str, kind: GroupKind, protocol_type: &'a str) -> Self {
+        Self { id, group_type: kind.group_type(), state: "Empty", protocol_type, members: 0 }
+    }
+
+    /// Its row in a ListGroups response.
+    pub(crate) fn listed(self) -> ListedGroup {
+        let protocol_type = match self.protocol_type {
+            "consumer" => StrBytes::from_static_str("consumer"),
+            other => StrBytes::from_string(other.to_owned()),
+        };
+        ListedGroup::default()
+            .with_group_id(StrBytes::from_string(self.id.to_owned()).into())
+            .with_protocol_type(protocol_type)
+            .with_group_state(StrBytes::from_static_str(self.state))
+            .with_group_type(StrBytes::from_static_str(self.group_type))
+    }
+
+    /// A copy of it with its committed offsets.
+    pub(crate) fn overview(self, hard: &GroupsHard) -> GroupOverview {
+        let offsets = hard.offsets.of_group(self.id).map(|at| {
+            (TopicPartition { topic: at.topic.clone(), partition: at.partition }, at.offset)
+        });
+        let Self { id, group_type, state, members, .. } = self;
+        GroupOverview { group: id.into(), group_type, state, members, offsets: offsets.collect() }
+    }
+}

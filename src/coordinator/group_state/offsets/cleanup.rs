@@ -1,0 +1,57 @@
+//! The progress of offset deletion and expiration, both of which span several turns.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use crate::coordinator::GroupId;
+use crate::coordinator::machine::Token;
+use crate::coordinator::packed::ScanCursor;
+use crate::metadata::Image;
+use crate::types::{TopicId, TopicName};
+
+/// What is still to be deleted. Lost with the process: a restart finds topics that are gone by itself, and whoever asked
+/// for a group asks again.
+#[derive(Debug, Default)]
+pub struct Deletions {
+    pub(crate) topics: BTreeSet<(TopicName, TopicId)>,
+    pub(crate) groups: VecDeque<(GroupId, Token)>,
+    /// For offsets whose records have no topic id: the id that the name had when the shard was loaded.
+    assumed_ids: HashMap<TopicName, TopicId>,
+    /// The most recently deleted topic at the last check.
+    last_removed: Option<TopicId>,
+    has_checked: bool,
+}
+
+impl Deletions {
+    /// True the first time, and whenever a topic was deleted since the previous call.
+    pub(crate) fn take_notice(&mut self, image: &Image) -> bool {
+        let last_removed = image.removed_topics.back().copied();
+        let was_checked = std::mem::replace(&mut self.has_checked, true);
+        std::mem::replace(&mut self.last_removed, last_removed) != last_removed || !was_checked
+    }
+
+    /// The id of the topic that an offset with the recorded id `id` belongs to.
+    pub(crate) fn identify(&mut self, topic: &TopicName, id: TopicId, current: TopicId) -> TopicId {
+        if id.is_zero() { *self.assumed_ids.entry(topic.clone()).or_insert(current) } else { id }
+    }
+
+    /// True for a topic that is gone and whose offsets are still being deleted.
+    pub(crate) fn is_deleted(&self, topic: &TopicName, id: TopicId) -> bool {
+        !self.topics.is_empty() && self.topics.contains(&(topic.clone(), id))
+    }
+}
+
+/// Groups that are still to be looked at in this round.
+#[derive(Debug, Default)]
+pub struct ExpiryRound {
+    pub(crate) groups: Vec<GroupId>,
+    pub(crate) idle_groups: ScanCursor,
+    pub(crate) packed_offsets: ScanCursor,
+}
+
+impl ExpiryRound {
+    pub(crate) fn is_finished(&self) -> bool {
+        self.groups.is_empty()
+            && self.idle_groups.is_finished()
+            && self.packed_offsets.is_finished()
+    }
+}

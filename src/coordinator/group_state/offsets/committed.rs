@@ -1,0 +1,431 @@
+//! The committed offsets of a shard: what its records of types 0 and 1 add up to.
+//!
+//! A group of at most [`PACKED_OFFSETS_MAX`] offsets is packed (`packing`): about 15 bytes beside its
+//! name, and 8 to 12 for each offset. It is read in place and unpacked for a write, until another
+//! group is written. In a larger group an offset costs 37 bytes, and 80 more with metadata.
+//! Everything is kept sorted, so that responses come in a fixed order.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::OnceLock;
+
+use super::packing::{TopicKey, TopicTable};
+use super::pending::PendingOffsets;
+use crate::coordinator::GroupId;
+use crate::coordinator::machine::Outcome;
+use crate::coordinator::packed::{PackedMap, ScanCursor};
+use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
+use crate::types::{
+    LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
+};
+
+/// Committed offsets of a shard, by group, topic and partition; those of open transactions beside them.
+#[derive(Debug, Default)]
+pub struct CommittedOffsets {
+    /// Large groups, and the one that was written last.
+    unpacked: HashMap<GroupId, GroupOffsets>,
+    unpacked_bytes: usize,
+    last_written: Option<GroupId>,
+    packed: PackedMap,
+    /// The names in `packed`, for the accessor that returns references. The broker never fills it.
+    packed_ids: OnceLock<Vec<GroupId>>,
+    topics: TopicTable,
+    pending: PendingOffsets,
+}
+
+/// A committed offset and where it belongs; fields are named as in Kafka's OffsetCommitValue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommittedOffset<'a> {
+    pub topic: &'a TopicName,
+    /// Zero if the record did not say.
+    pub topic_id: TopicId,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub metadata: &'a str,
+    pub commit_timestamp: Timestamp,
+    pub expire_timestamp: Option<Timestamp>,
+}
+
+/// A packed group is searched linearly and copied for each write, so it must be small.
+const PACKED_OFFSETS_MAX: usize = 128;
+
+/// The same for what it takes unpacked, metadata included.
+pub(crate) const PACKED_GROUP_BYTES_MAX: usize = 24 * 1024;
+
+/// A group with offsets; its name is extra.
+const GROUP_BYTES: usize = 90;
+/// A topic of a group.
+const TOPIC_BYTES: usize = 80;
+/// An offset, and what it takes beside if it has fields that are rare; metadata is extra.
+const OFFSET_BYTES: usize = size_of::<PartitionOffset>() + 5;
+const RARE_BYTES: usize = size_of::<RareFields>() + 16;
+
+/// Offsets of a group by name and id of the topic. A partition is under one id at a time.
+#[derive(Debug, Default)]
+struct GroupOffsets {
+    topics: Vec<TopicOffsets>,
+    /// About how much memory `topics` takes.
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct TopicOffsets {
+    topic: TopicName,
+    id: TopicId,
+    /// By partition. Large groups are deleted from the front.
+    partitions: VecDeque<PartitionOffset>,
+}
+
+#[derive(Debug)]
+struct PartitionOffset {
+    partition: PartitionIndex,
+    leader_epoch: LeaderEpoch,
+    offset: Offset,
+    commit_timestamp: Timestamp,
+    rare: Option<Box<RareFields>>,
+}
+
+// There may be millions.
+const _: () = assert!(size_of::<PartitionOffset>() == 32);
+
+#[derive(Debug)]
+struct RareFields {
+    metadata: Box<str>,
+    expire_timestamp: Option<Timestamp>,
+}
+
+impl CommittedOffsets {
+    /// A committed offset, or the end of one.
+    pub(crate) fn apply(
+        &mut self,
+        group: &GroupId,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        value: Option<&OffsetCommitValue>,
+    ) {
+        match value {
+            Some(value) => {
+                self.pending.supersede(group, topic, partition);
+                self.put(group, topic, partition, value);
+            }
+            None => {
+                self.pending.remove(group, topic, partition);
+                self.remove(group, topic, partition);
+            }
+        }
+    }
+
+    /// A record of an open transaction.
+    pub(crate) fn apply_pending(&mut self, producer: ProducerId, record: &GroupRecord) {
+        // Nothing else is written in a transaction.
+        let GroupRecord::OffsetCommit { group, topic, partition, value } = record else { return };
+        match value {
+            Some(value) => self.pending.add(producer, group, topic, *partition, value),
+            None => self.apply(group, topic, *partition, None),
+        }
+    }
+
+    /// A transaction has ended: its offsets count from now on, or never did.
+    pub(crate) fn apply_ended(&mut self, producer: ProducerId, outcome: Outcome) {
+        for (group, topic, partition, value) in self.pending.end(producer, outcome) {
+            self.put(&group, &topic, partition, &value);
+        }
+    }
+
+    /// What was committed last, transactions that are open left out.
+    pub fn get(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> Option<CommittedOffset<'_>> {
+        match self.unpacked.get(group) {
+            Some(offsets) => offsets.get(topic, partition),
+            None => self
+                .topics
+                .unpack(self.packed.get(group)?)
+                .find(|at| at.partition == partition && at.topic.as_str() == topic),
+        }
+    }
+
+    /// Offsets of a group, by topic and partition.
+    pub fn of_group(&self, group: &str) -> impl Iterator<Item = CommittedOffset<'_>> {
+        let unpacked = self.unpacked.get(group).into_iter().flat_map(GroupOffsets::iter);
+        unpacked.chain(self.topics.unpack(self.packed.get(group).unwrap_or_default()))
+    }
+
+    /// Groups that have offsets, committed or in open transactions; a group may come twice. The
+    /// first call after a change copies the names of all small groups.
+    pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
+        let copy = || self.packed.iter().map(|(group, _)| group.into()).collect();
+        self.unpacked_groups().chain(self.packed_ids.get_or_init(copy))
+    }
+
+    /// Groups that have offsets, committed or in open transactions, once each.
+    pub(crate) fn group_names(&self) -> impl Iterator<Item = &str> {
+        let packed = self.packed.iter().map(|(group, _)| group);
+        self.unpacked_groups().map(GroupId::as_str).chain(packed)
+    }
+
+    /// Groups with offsets that [`Self::scan_packed`] does not visit, once each.
+    pub(crate) fn unpacked_groups(&self) -> impl Iterator<Item = &GroupId> {
+        let only_pending = self.pending.groups().filter(|id| !self.has_committed(id.as_str()));
+        self.unpacked.keys().chain(only_pending)
+    }
+
+    /// The next small groups of a scan.
+    pub(crate) fn scan_packed(
+        &self,
+        cursor: &mut ScanCursor,
+        groups_max: usize,
+    ) -> impl Iterator<Item = &str> {
+        self.packed.scan(cursor, groups_max).into_iter().map(|(group, _)| group)
+    }
+
+    /// True if the group has offsets, committed or in open transactions.
+    pub fn has_group(&self, group: &str) -> bool {
+        self.has_committed(group) || self.pending.has_group(group)
+    }
+
+    fn has_committed(&self, group: &str) -> bool {
+        self.unpacked.contains_key(group) || self.packed.contains(group)
+    }
+
+    /// About how many bytes all of them take.
+    pub(crate) fn footprint_bytes(&self) -> usize {
+        let committed = self.unpacked_bytes + self.packed.footprint_bytes();
+        committed + self.topics.footprint_bytes() + self.pending.footprint_bytes()
+    }
+
+    /// What open transactions would commit.
+    pub(crate) fn pending(&self) -> &PendingOffsets {
+        &self.pending
+    }
+
+    /// Every topic with committed offsets, and its id as the records say.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicKey> {
+        self.topics.keys()
+    }
+
+    /// The groups and partitions with committed offsets of the topics that `is_wanted` selects, in
+    /// one pass over all groups.
+    pub(crate) fn of_topics<'a>(
+        &'a self,
+        is_wanted: &'a impl Fn(&TopicName, TopicId) -> bool,
+    ) -> impl Iterator<Item = (GroupId, &'a TopicName, PartitionIndex)> {
+        let unpacked = self.unpacked.iter().flat_map(move |(group, offsets)| {
+            let topics = offsets.topics.iter().filter(move |it| is_wanted(&it.topic, it.id));
+            topics.flat_map(move |topic| {
+                topic.partitions.iter().map(move |at| (group.clone(), &topic.topic, at.partition))
+            })
+        });
+        let packed = self.packed.iter().flat_map(move |(group, packed)| {
+            let mut shared: Option<GroupId> = None;
+            let offsets =
+                self.topics.unpack(packed).filter(move |at| is_wanted(at.topic, at.topic_id));
+            offsets.map(move |at| {
+                (shared.get_or_insert_with(|| group.into()).clone(), at.topic, at.partition)
+            })
+        });
+        unpacked.chain(packed)
+    }
+
+    fn put(
+        &mut self,
+        group: &GroupId,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        value: &OffsetCommitValue,
+    ) {
+        let (metadata, id) = (value.metadata.as_str(), value.topic_id);
+        let OffsetCommitValue { offset, leader_epoch, commit_timestamp, expire_timestamp, .. } =
+            *value;
+        let committed = CommittedOffset {
+            topic,
+            topic_id: id,
+            partition,
+            offset,
+            leader_epoch,
+            metadata,
+            commit_timestamp,
+            expire_timestamp,
+        };
+        self.change(group, |offsets, topics| {
+            offsets.remove_but(topic, partition, Some(id), topics);
+            offsets.put(&committed, || topics.acquire(topic, id));
+        });
+    }
+
+    fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
+        if self.has_committed(group.as_str()) {
+            self.change(group, |offsets, topics| {
+                offsets.remove_but(topic, partition, None, topics)
+            });
+        }
+    }
+
+    /// Changes the offsets of a group, which exists from its first offset to its last.
+    fn change(&mut self, group: &GroupId, change: impl FnOnce(&mut GroupOffsets, &mut TopicTable)) {
+        if self.last_written.as_ref() != Some(group) {
+            self.pack_last_written();
+            self.unpack(group);
+            self.last_written = Some(group.clone());
+        }
+        let offsets = self.unpacked.get_mut(group).expect("the last written group is unpacked");
+        self.unpacked_bytes -= offsets.bytes;
+        change(offsets, &mut self.topics);
+        self.unpacked_bytes += offsets.bytes;
+        if offsets.topics.is_empty() {
+            self.unpacked.remove(group);
+            self.unpacked_bytes -= GROUP_BYTES + group.as_str().len();
+            self.last_written = None;
+        }
+    }
+
+    pub(crate) fn pack_last_written(&mut self) {
+        self.packed_ids.take();
+        let Some(group) = self.last_written.take() else { return };
+        let offsets = &self.unpacked[&group];
+        if offsets.bytes > PACKED_GROUP_BYTES_MAX
+            || offsets.iter().nth(PACKED_OFFSETS_MAX).is_some()
+        {
+            return;
+        }
+        let packed = self.topics.pack(&offsets.iter().collect::<Vec<_>>());
+        self.packed.insert(group.as_str(), packed.as_bytes());
+        self.unpacked_bytes -= GROUP_BYTES + group.as_str().len() + offsets.bytes;
+        self.unpacked.remove(&group);
+    }
+
+    fn unpack(&mut self, group: &GroupId) {
+        if self.unpacked.contains_key(group) {
+            return;
+        }
+        let packed = self.packed.remove(group.as_str()).unwrap_or_default();
+        let mut offsets = GroupOffsets::default();
+        for committed in self.topics.unpack(&packed) {
+            offsets.put(&committed, || committed.topic.clone());
+        }
+        self.unpacked_bytes += GROUP_BYTES + group.as_str().len() + offsets.bytes;
+        self.unpacked.insert(group.clone(), offsets);
+    }
+}
+
+impl GroupOffsets {
+    fn iter(&self) -> impl Iterator<Item = CommittedOffset<'_>> {
+        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| at.with(topic)))
+    }
+
+    fn find(&self, topic: &TopicName, id: TopicId) -> Result<usize, usize> {
+        self.topics.binary_search_by(|known| (&known.topic, known.id).cmp(&(topic, id)))
+    }
+
+    fn get(&self, topic: &str, partition: PartitionIndex) -> Option<CommittedOffset<'_>> {
+        let from = self.topics.partition_point(|known| known.topic.as_str() < topic);
+        let named = self.topics[from..].iter().take_while(|known| known.topic.as_str() == topic);
+        named.into_iter().find_map(|known| {
+            let at = known.find(partition).ok()?;
+            Some(known.partitions[at].with(known))
+        })
+    }
+
+    /// `new_topic` is called for the first offset of a topic, and returns the name to keep.
+    fn put(&mut self, committed: &CommittedOffset<'_>, new_topic: impl FnOnce() -> TopicName) {
+        let id = committed.topic_id;
+        let at = self.find(committed.topic, id).unwrap_or_else(|at| {
+            self.bytes += TOPIC_BYTES;
+            // One at a time: most groups have one topic, most topics one partition or a few.
+            self.topics.reserve_exact(usize::from(self.topics.is_empty()));
+            let topic = TopicOffsets { topic: new_topic(), id, partitions: VecDeque::new() };
+            self.topics.insert(at, topic);
+            at
+        });
+        let offset = PartitionOffset::new(committed);
+        self.bytes += offset.bytes();
+        let old = self.topics[at].put(offset);
+        self.bytes -= old.map_or(0, |old| old.bytes());
+    }
+
+    /// Forgets a partition, but not under the id `kept`.
+    fn remove_but(
+        &mut self,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        kept: Option<TopicId>,
+        uses: &mut TopicTable,
+    ) {
+        let mut at = self.topics.partition_point(|known| known.topic < *topic);
+        while let Some(known) = self.topics.get_mut(at).filter(|known| known.topic == *topic) {
+            let removed = if kept == Some(known.id) { None } else { known.remove(partition) };
+            self.bytes -= removed.as_ref().map_or(0, PartitionOffset::bytes);
+            if removed.is_some() && known.partitions.is_empty() {
+                let TopicOffsets { topic, id, .. } = self.topics.remove(at);
+                self.bytes -= TOPIC_BYTES;
+                uses.release(&(topic, id));
+            } else {
+                at += 1;
+            }
+        }
+    }
+}
+
+impl TopicOffsets {
+    fn find(&self, partition: PartitionIndex) -> Result<usize, usize> {
+        self.partitions.binary_search_by_key(&partition, |known| known.partition)
+    }
+
+    /// What was there before.
+    fn put(&mut self, offset: PartitionOffset) -> Option<PartitionOffset> {
+        match self.find(offset.partition) {
+            Ok(at) => Some(std::mem::replace(&mut self.partitions[at], offset)),
+            Err(at) => {
+                self.partitions.reserve_exact(usize::from(self.partitions.is_empty()));
+                self.partitions.insert(at, offset);
+                None
+            }
+        }
+    }
+
+    /// What was there.
+    fn remove(&mut self, partition: PartitionIndex) -> Option<PartitionOffset> {
+        self.find(partition).ok().and_then(|at| self.partitions.remove(at))
+    }
+}
+
+impl PartitionOffset {
+    fn new(value: &CommittedOffset<'_>) -> Self {
+        let has_rare = !value.metadata.is_empty() || value.expire_timestamp.is_some();
+        let rare = || {
+            Box::new(RareFields {
+                metadata: value.metadata.into(),
+                expire_timestamp: value.expire_timestamp,
+            })
+        };
+        Self {
+            partition: value.partition,
+            leader_epoch: value.leader_epoch,
+            offset: value.offset,
+            commit_timestamp: value.commit_timestamp,
+            rare: has_rare.then(rare),
+        }
+    }
+
+    /// About how much memory it takes.
+    fn bytes(&self) -> usize {
+        OFFSET_BYTES + self.rare.as_ref().map_or(0, |rare| RARE_BYTES + rare.metadata.len())
+    }
+
+    fn with<'a>(&'a self, topic: &'a TopicOffsets) -> CommittedOffset<'a> {
+        let rare = self.rare.as_deref();
+        CommittedOffset {
+            topic: &topic.topic,
+            topic_id: topic.id,
+            partition: self.partition,
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            metadata: rare.map_or("", |rare| &rare.metadata),
+            commit_timestamp: self.commit_timestamp,
+            expire_timestamp: rare.and_then(|rare| rare.expire_timestamp),
+        }
+    }
+}

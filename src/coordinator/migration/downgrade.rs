@@ -1,0 +1,114 @@
+//! Downgrades a consumer group to a classic group when its last member of the consumer protocol is
+//! gone.
+
+use super::classic_members;
+use crate::coordinator::consumer::admission::Visitor;
+use crate::coordinator::consumer::{fencing, timers, tombstones};
+use crate::coordinator::group_state::classic::member::{Member as ClassicMember, Protocols};
+use crate::coordinator::group_state::consumer::group::ConsumerGroup;
+use crate::coordinator::group_state::consumer::member::Named;
+use crate::coordinator::group_state::{Client, GroupTurn, Groups, consumer_group};
+use crate::coordinator::{GroupId, MemberId, classic};
+use crate::metadata::Image;
+
+/// Removes members from a consumer group. If only classic members remain and the migration policy
+/// allows it, the group is downgraded instead.
+pub(in crate::coordinator) fn remove_members(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    leaving: &[MemberId],
+) {
+    if leaving.is_empty() {
+        return;
+    }
+    if may_be_classic(shard, turn, group, leaving, leaving.len()) {
+        downgrade(shard, turn, group, leaving, true);
+    } else {
+        fencing::remove(shard, turn, group, leaving);
+    }
+}
+
+/// True if a static member that goes over to the classic protocol leaves none behind that speaks the new one.
+pub(super) fn is_last_to_come_back(
+    shard: &Groups,
+    turn: &GroupTurn<'_>,
+    group: &GroupId,
+    visitor: &Visitor,
+) -> bool {
+    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let before = match visitor {
+        Visitor::Replaces { old, .. } => old,
+        Visitor::Member(id) => id,
+        Visitor::New(_) => return false,
+    };
+    let is_static = known.member(before.as_str()).is_some_and(|it| it.instance().is_some());
+    is_static && may_be_classic(shard, turn, group, std::slice::from_ref(before), 0)
+}
+
+/// Whether all members but `except` speak the classic protocol, and the group without `leaving` of them may be one of it.
+fn may_be_classic(
+    shard: &Groups,
+    turn: &GroupTurn<'_>,
+    group: &GroupId,
+    except: &[MemberId],
+    leaving: usize,
+) -> bool {
+    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let others_are_classic =
+        known.members().all(|(id, member)| member.is_classic() || except.contains(id));
+    let staying = known.members().len().saturating_sub(leaving);
+    let settings = &shard.settings;
+    others_are_classic
+        && staying > 0
+        && staying <= settings.group_max_size
+        && settings.consumer_migration.downgrades()
+}
+
+/// Puts a classic group in its place: everyone has what they should have had. With a rebalance, they are told to join again.
+pub(super) fn downgrade(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    id: &GroupId,
+    leaving: &[MemberId],
+    must_rebalance: bool,
+) {
+    let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
+    let generation = group.epoch;
+    let all: Vec<_> = group.members().map(|(member, _)| member.clone()).collect();
+    let staying = group.members().filter(|(member, _)| !leaving.contains(member));
+    let members: Vec<_> =
+        staying.filter_map(|member| downgraded_member(turn.image, group, member)).collect();
+    for member in &all {
+        timers::stop(turn, id, member);
+    }
+    tombstones::write(turn, id);
+    shard.consumer.remove(id);
+    classic::begin(shard, turn, id, generation, members);
+    if must_rebalance {
+        classic::rebalance(shard, turn, id, "the group has become a classic one");
+    }
+}
+
+fn downgraded_member(
+    image: &Image,
+    group: &ConsumerGroup,
+    (id, member): Named<'_>,
+) -> Option<(MemberId, ClassicMember)> {
+    let subscription = &member.subscription;
+    let classic = subscription.classic.as_ref()?;
+    let protocols = classic.supported_protocols.iter();
+    let protocols =
+        Protocols::new(protocols.map(|(name, bytes)| (name.as_str().into(), bytes.clone())));
+    let client = Client {
+        id: subscription.client_id.as_str().into(),
+        host: subscription.client_host.as_str().into(),
+    };
+    let mut downgraded = ClassicMember::new(client, protocols);
+    downgraded.instance = member.instance().cloned();
+    downgraded.rebalance_timeout_ms = subscription.rebalance_timeout_ms;
+    downgraded.session_timeout_ms = classic.session_timeout_ms;
+    downgraded.assignment =
+        classic_members::assignment(image, classic, group.target_of(id.as_str()));
+    Some((id.clone(), downgraded))
+}

@@ -1,0 +1,189 @@
+//! Upgrades a classic group to a consumer group when the first member of the consumer protocol joins.
+
+use super::consumer_protocol::{self, Malformed};
+use crate::coordinator::consumer::admission::Caller;
+use crate::coordinator::consumer::error::HeartbeatError;
+use crate::coordinator::consumer::{metadata_hash, subscription, timers};
+use crate::coordinator::group_state::classic::group::ClassicGroup;
+use crate::coordinator::group_state::classic::member::Member as ClassicMember;
+use crate::coordinator::group_state::consumer::member::{Current, JOIN_EPOCH, MemberState};
+use crate::coordinator::group_state::consumer::partitions::{
+    self, Held, Holding, Target, TopicIdPartition,
+};
+use crate::coordinator::group_state::{GroupTurn, Groups, HardGroup, consumer_group};
+use crate::coordinator::records::{
+    ClassicMemberMetadata, ConsumerGroupValue, ConsumerMemberValue, GroupRecord,
+    TargetAssignmentValue, TargetMemberValue,
+};
+use crate::coordinator::{GroupId, MemberId, classic};
+use crate::metadata::Image;
+use crate::types::Timestamp;
+
+/// Makes sure that the group is one of the new protocol, or none yet that a join may make.
+pub(in crate::coordinator) fn upgrade_if_classic(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), HeartbeatError> {
+    let id = caller.group;
+    let is_join = caller.request.member_epoch == JOIN_EPOCH;
+    if matches!(turn.hard().groups.get(id), Some(HardGroup::Consumer(_))) {
+        return Ok(());
+    }
+    match shard.classic.get(id) {
+        None if is_join => Ok(()),
+        None => Err(HeartbeatError::UnknownGroup(id.clone())),
+        Some(_) if !is_join => Err(HeartbeatError::UnknownMember {
+            group: id.clone(),
+            member: caller.member.to_string(),
+        }),
+        Some(group) if group.is_empty() => {
+            classic::end(shard, turn, id);
+            Ok(())
+        }
+        Some(group) => {
+            check_upgrade(shard, group, caller)?;
+            let members = upgraded(turn.image, group).map_err(|reason| not_upgraded(id, reason))?;
+            let generation = group.generation;
+            classic::end(shard, turn, id);
+            write_upgraded(turn, id, generation, members);
+            Ok(())
+        }
+    }
+}
+
+fn not_upgraded(group: &GroupId, reason: &'static str) -> HeartbeatError {
+    HeartbeatError::NotUpgraded { group: group.clone(), reason }
+}
+
+/// Its data would be lost.
+const NO_CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
+                                  assignor before re-attempting the upgrade";
+const MALFORMED: &str = "the embedded consumer protocol is malformed";
+
+fn check_upgrade(
+    shard: &Groups,
+    group: &ClassicGroup,
+    caller: &Caller<'_>,
+) -> Result<(), HeartbeatError> {
+    let settings = &shard.settings;
+    let refused = |reason| Err(not_upgraded(caller.group, reason));
+    let count = group.members().len();
+    let instance = caller.request.instance_id.as_deref();
+    let is_known = group.members().any(|(id, member)| {
+        *id == caller.member
+            || (instance.is_some() && member.instance.as_ref().map(|it| it.as_str()) == instance)
+    });
+    if !settings.consumer_migration.upgrades() {
+        refused("online upgrade is disabled")
+    } else if !group.has_consumers() {
+        refused("the group does not use the consumer embedded protocol")
+    } else if count > settings.consumer_max_size {
+        refused("the group size exceeds the consumer group maximum size")
+    } else if count == settings.consumer_max_size && !is_known {
+        Err(HeartbeatError::Full(count))
+    } else {
+        Ok(())
+    }
+}
+
+/// A classic member as one of the new group.
+struct Upgraded {
+    id: MemberId,
+    subscription: ConsumerMemberValue,
+    assigned: Target,
+}
+
+fn upgraded(image: &Image, group: &ClassicGroup) -> Result<Vec<Upgraded>, &'static str> {
+    group.members().map(|(id, member)| upgraded_member(image, group, id, member)).collect()
+}
+
+fn upgraded_member(
+    image: &Image,
+    group: &ClassicGroup,
+    id: &MemberId,
+    member: &ClassicMember,
+) -> Result<Upgraded, &'static str> {
+    let malformed = |Malformed| MALFORMED;
+    let spoken =
+        group.protocol.as_deref().and_then(|protocol| member.protocols.subscription(protocol));
+    let bytes = spoken.or_else(|| member.protocols.iter().next().map(|(_, bytes)| bytes));
+    let said = consumer_protocol::read_subscription(bytes.map_or(&[][..], |bytes| bytes))
+        .map_err(malformed)?;
+    let assigned = assigned(image, &member.assignment)?;
+    let protocols = member.protocols.iter();
+    let subscription = ConsumerMemberValue {
+        instance_id: member.instance.clone(),
+        rack_id: said.rack,
+        client_id: member.client.id.to_string(),
+        client_host: member.client.host.to_string(),
+        subscribed_topic_names: subscription::topic_names(said.topics.iter().map(String::as_str)),
+        subscribed_topic_regex: Some(String::new()),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        server_assignor: None,
+        classic: Some(ClassicMemberMetadata {
+            session_timeout_ms: member.session_timeout_ms,
+            supported_protocols: protocols
+                .map(|(name, bytes)| (name.to_string(), bytes.clone()))
+                .collect(),
+        }),
+    };
+    Ok(Upgraded { id: id.clone(), subscription, assigned })
+}
+
+/// A member that has not asked for its assignment yet has none.
+fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
+    if bytes.is_empty() {
+        return Ok(Target::new());
+    }
+    let malformed = |Malformed| MALFORMED;
+    let assignment = consumer_protocol::read_assignment(bytes).map_err(malformed)?;
+    if assignment.has_user_data {
+        return Err(NO_CUSTOM_ASSIGNOR);
+    }
+    let mut assigned = Target::new();
+    for (topic, partitions) in &assignment.partitions {
+        if let Some(topic) = image.topic(topic) {
+            assigned.extend(partitions.iter().map(|at| TopicIdPartition::new(topic.id, *at)));
+        }
+    }
+    assigned.sort_unstable();
+    assigned.dedup();
+    Ok(assigned)
+}
+
+/// The whole group in the order in which Kafka writes it: everyone has what they have, and should have that.
+fn write_upgraded(turn: &mut GroupTurn<'_>, id: &GroupId, generation: i32, members: Vec<Upgraded>) {
+    let group = || id.clone();
+    for member in &members {
+        let (member, value) = (member.id.clone(), Some(member.subscription.clone()));
+        turn.write(GroupRecord::ConsumerMember { group: group(), member, value });
+    }
+    let topics = consumer_group(turn.hard(), id.as_str()).into_iter().flat_map(|it| it.topics());
+    let topics = topics.filter_map(|(name, _)| turn.image.topic(name.as_str()));
+    let metadata_hash = metadata_hash::of_group(turn.image, topics);
+    let value = Some(ConsumerGroupValue { epoch: generation, metadata_hash });
+    turn.write(GroupRecord::ConsumerGroup { group: group(), value });
+    for member in &members {
+        let topic_partitions = partitions::target_to_record(&member.assigned);
+        let (member, value) = (member.id.clone(), Some(TargetMemberValue { topic_partitions }));
+        turn.write(GroupRecord::TargetMember { group: group(), member, value });
+    }
+    let value = Some(TargetAssignmentValue {
+        assignment_epoch: generation,
+        assignment_timestamp: Timestamp::new(0),
+    });
+    turn.write(GroupRecord::TargetAssignment { group: group(), value });
+    for Upgraded { id: member, subscription, assigned } in members {
+        let since_epoch = generation;
+        let assigned: Holding = assigned.into_iter().map(|at| Held { at, since_epoch }).collect();
+        let (epoch, previous_epoch) = (generation, generation);
+        let state = MemberState::Stable;
+        let pending_revocation = Holding::new();
+        let current = Current { epoch, previous_epoch, state, assigned, pending_revocation };
+        let value = Some(current.to_record());
+        let session_ms = subscription.classic.map_or(0, |classic| classic.session_timeout_ms);
+        timers::start_session(turn, id, &member, session_ms);
+        turn.write(GroupRecord::CurrentAssignment { group: group(), member, value });
+    }
+}

@@ -1,0 +1,52 @@
+//! DeleteGroups. It is in this layer because a group is deleted only after its offsets, which may
+//! take several turns, and because offset expiration deletes groups too.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::protocol::StrBytes;
+
+use super::bulk_delete::{self, Progress};
+use super::delete::delete_all;
+use crate::coordinator::group_state::{GroupKind, GroupReply, GroupTurn, Groups};
+use crate::coordinator::machine::Token;
+use crate::coordinator::{GroupId, classic, consumer};
+
+/// Deletes an empty group and its offsets. Responds once all of them are deleted.
+pub(in crate::coordinator) fn delete_group(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    token: Token,
+) {
+    let deleted = match GroupKind::of(shard, turn.hard(), group.as_str()) {
+        Some(kind) => {
+            let is_empty = kind.members(shard, turn.hard(), group) == 0;
+            if is_empty && bulk_delete::delete_some(shard, turn, group) == Progress::More {
+                return bulk_delete::add_group(shard, turn, group, token);
+            }
+            delete_group_metadata(shard, turn, kind, group)
+        }
+        None => Err(ResponseError::GroupIdNotFound),
+    };
+    if deleted.is_ok() {
+        delete_all(shard, turn, group);
+    }
+    let result = DeletableGroupResult::default()
+        .with_group_id(StrBytes::from_string(group.as_str().to_owned()).into())
+        .with_error_code(deleted.err().map_or(0, |error| error.code()));
+    turn.answer(token, GroupReply::DeleteGroup(result));
+}
+
+/// Deletes a group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
+pub(super) fn delete_group_metadata(
+    shard: &mut Groups,
+    turn: &mut GroupTurn<'_>,
+    kind: GroupKind,
+    group: &GroupId,
+) -> Result<(), ResponseError> {
+    match kind {
+        GroupKind::Classic => classic::delete(shard, turn, group),
+        GroupKind::Consumer => consumer::delete(shard, turn, group),
+        GroupKind::Simple => Ok(()),
+    }
+}
