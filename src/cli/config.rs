@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use clap::{Args, Subcommand};
 
 use super::CommandError;
-use super::arguments::{BrokerArguments, SourcesError};
+use super::broker_arguments::{BrokerArguments, SourcesError};
 use crate::config::{
     self, BrokerSettings, DescribedConfig, Overrides, Scope, Setting, Source, StaticValue, Update,
     accepted, describe_broker, status_text, table,

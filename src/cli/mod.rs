@@ -3,30 +3,25 @@
 //! Without a sub-command the process is a broker ([`BrokerArguments`]). Every other command writes its answer to the writer
 //! it is given and ends with 0, with 1 if it failed, or with 2 if it was asked the wrong way.
 
-mod arguments;
 mod backup;
+mod broker_arguments;
 mod check;
 mod command_line;
 mod config;
+mod connect;
 mod consume;
+mod datetime;
 mod dirs;
 mod dump;
-mod fetched;
-mod format;
 mod group;
-mod moment;
-mod partitioner;
-mod position;
+mod line_reader;
+mod output;
 mod produce;
-mod progress;
+mod record;
 mod repair;
-mod session;
-mod spoken;
 mod stopped_node;
-mod table;
 #[cfg(test)]
 mod tests;
-mod text;
 mod topic;
 mod txn;
 
@@ -34,7 +29,7 @@ use std::io::{self, Write};
 
 use clap::{Parser, Subcommand};
 
-pub use arguments::{BrokerArguments, SourcesError};
+pub use self::broker_arguments::{BrokerArguments, SourcesError};
 #[doc(hidden)]
 pub use command_line::{AnyCommand, CommandLine};
 

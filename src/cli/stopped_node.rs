@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::Args;
 
 use super::CommandError;
-use super::arguments::{BrokerArguments, key_and_value};
+use super::broker_arguments::{BrokerArguments, key_and_value};
 use crate::app::{StartError, Understanding};
 use crate::broker::StoredLog;
 use crate::config::{BrokerSettings, Loaded};

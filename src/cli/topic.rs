@@ -5,7 +5,8 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use super::CommandError;
-use super::session::{self, BrokerAddress, failed};
+use super::connect;
+use super::connect::{BrokerAddress, failed};
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, NewTopic, OffsetAt, TopicDescription, Topics};
 use crate::types::PartitionIndex;
@@ -43,7 +44,7 @@ pub struct CreateArguments {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A topic setting; may be repeated
-    #[arg(long = "set", short, value_name = "KEY=VALUE", value_parser = super::arguments::key_and_value)]
+    #[arg(long = "set", short, value_name = "KEY=VALUE", value_parser = super::broker_arguments::key_and_value)]
     set: Vec<(String, String)>,
     /// Succeed if the topic is there already
     #[arg(long)]
@@ -76,7 +77,7 @@ pub struct NamedArguments {
 }
 
 pub(super) fn run(command: TopicCommand, out: &mut dyn Write) -> Result<(), CommandError> {
-    session::run(async {
+    connect::run(async {
         match command {
             TopicCommand::Create(arguments) => create(&arguments, out).await,
             TopicCommand::List(arguments) => list(&arguments, out).await,

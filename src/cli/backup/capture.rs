@@ -12,10 +12,10 @@ use std::path::Path;
 
 use super::BackupError;
 use super::checkpoints::{CheckpointFile, TopicAges};
+use super::log_dirs::Roots;
 use super::metadata::{self, MetadataFile, PinnedMetadata};
-use super::moment::{AttemptError, Finder, Moment, PinnedLog, Role, role};
 use super::rewind::each_record;
-use super::roots::Roots;
+use super::snapshot::{AttemptError, Finder, Moment, PinnedLog, Role, role};
 use crate::coordinator::records::{self, GroupRecord};
 use crate::env::{Env, FileSystem, Pins};
 use crate::metadata::{ConfigResource, Image};

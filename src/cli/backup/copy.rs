@@ -4,11 +4,11 @@ use std::path::Path;
 
 use super::BackupError;
 use super::archive::ArchiveWriter;
+use super::log_dirs::Roots;
 use super::manifest::{Manifest, Member, archived_path};
 use super::plan::{From, Plan, Source};
 use super::progress::Shown;
 use super::resume::{self, Resume};
-use super::roots::Roots;
 use super::verify::SegmentCheck;
 use crate::env::FileSystem;
 

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::BackupError;
-use super::moment::{AttemptError, segment_base};
+use super::log_dirs::Roots;
 use super::rewind::each_record;
-use super::roots::Roots;
-use crate::cli::dump::walk::{Step, Walk};
+use super::snapshot::{AttemptError, segment_base};
+use crate::cli::dump::scan::{Step, Walk};
 use crate::env::{File, FileSystem, PinnedFile, Pins};
 use crate::metadata::Image;
 use crate::metadata::journal::{self, LoadError, Loaded, SnapshotId};

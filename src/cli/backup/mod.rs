@@ -8,16 +8,17 @@ mod archive;
 mod capture;
 mod checkpoints;
 mod copy;
+mod log_dirs;
 pub(super) mod manifest;
-mod members;
 mod metadata;
-mod moment;
 mod plan;
 mod progress;
 pub(super) mod restore;
 mod resume;
 mod rewind;
-mod roots;
+mod snapshot;
+pub(super) mod stored_log;
+mod tar_reader;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -30,15 +31,15 @@ use clap::Args;
 
 use self::archive::ArchiveWriter;
 use self::copy::{Destination, copy};
+use self::log_dirs::Roots;
 use self::manifest::Manifest;
-use self::moment::Finder;
 use self::plan::Plan;
 use self::resume::Resume;
-use self::roots::Roots;
+use self::snapshot::Finder;
 use super::CommandError;
-use super::arguments::BrokerArguments;
-use super::spoken::counted;
-use super::table::printable;
+use super::broker_arguments::BrokerArguments;
+use super::output::human::counted;
+use super::output::table::printable;
 use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::{Env, FileSystem, raise_descriptor_limit};
 
@@ -163,7 +164,7 @@ fn summary(manifest: &Manifest) -> String {
         "{} partitions, {} files, {bytes} bytes, as of {}{problems}",
         manifest.partitions,
         manifest.members.len(),
-        super::moment::written(manifest.taken)
+        super::datetime::written(manifest.taken)
     )
 }
 
@@ -231,7 +232,7 @@ fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, B
     let mut finder = Finder::new(env, roots);
     let patience = Duration::from_secs(arguments.patience);
     let capture =
-        moment::with_retries(env, patience, || capture::capture(env, roots, &mut finder))?;
+        self::snapshot::with_retries(env, patience, || capture::capture(env, roots, &mut finder))?;
     if !capture.missing.is_empty() && !arguments.incomplete {
         let names: Vec<&str> =
             capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use super::BackupError;
 use super::capture::Capture;
+use super::log_dirs::Roots;
 use super::manifest::Manifest;
-use super::moment::{PinnedLog, segment_base};
 use super::resume::Resume;
-use super::roots::Roots;
+use super::snapshot::{PinnedLog, segment_base};
 use crate::env::{File, FileSystem, OpenMode, PinnedFile, Pins};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;

@@ -14,14 +14,14 @@ use zstd::stream::read::Decoder;
 
 use super::checkpoints::write_recovery_points;
 use super::manifest::{self, Manifest, Member};
-use super::members::next_member;
-use super::moment::segment_base;
 use super::progress::Shown;
 use super::rewind::{Point, RewindError, Rewound, rewind};
+use super::snapshot::segment_base;
+use super::tar_reader::next_member;
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_of_problems, with_suffix};
 use crate::cli::CommandError;
-use crate::cli::moment::{moment, written};
-use crate::cli::table::printable;
+use crate::cli::datetime::{moment, written};
+use crate::cli::output::table::printable;
 use crate::env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
 use crate::log::topic_id_in;
 use crate::storage::manifest::Manifest as PartitionManifest;

@@ -3,8 +3,8 @@
 //! It starts the broker, without its ports, on an overlay of the disk: the very code of a start reads everything, and what it
 //! writes stays in memory. So there is one understanding of a directory, and nothing is written.
 
+mod dry_run;
 mod report;
-mod trial;
 mod written_by;
 
 use std::io::Write;
@@ -44,7 +44,7 @@ pub(super) fn run(arguments: &CheckArguments, out: &mut dyn Write) -> Result<(),
         // Standard output may be JSON; a closed standard error is no reason to fail.
         let _ = writeln!(std::io::stderr(), "warning: {warning}");
     }
-    let report = trial::run(&disk, &arguments.node, loaded.settings)?;
+    let report = self::dry_run::run(&disk, &arguments.node, loaded.settings)?;
     if arguments.json {
         report.write_json(out)?
     } else {

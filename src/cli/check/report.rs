@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::trial::Opened;
+use super::dry_run::Opened;
 use super::written_by::release;
-use crate::cli::table::{Table, printable};
+use crate::cli::output::table::{Table, printable};
 use crate::metadata::METADATA_VERSION;
 use crate::types::{BrokerId, DirectoryId};
 

@@ -7,8 +7,8 @@ use tokio::sync::mpsc;
 
 use super::{ConsumeArguments, Decoded, FetchError, Printer, fetch};
 use crate::cli::CommandError;
-use crate::cli::progress::note;
-use crate::cli::table::printable;
+use crate::cli::output::progress::note;
+use crate::cli::output::table::printable;
 use crate::env;
 use crate::kafka::client::{Backoff, Client};
 use crate::types::{Offset, PartitionIndex};

@@ -6,9 +6,10 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use super::CommandError;
-use super::session::{self, BrokerAddress, failed};
-use super::spoken::sized;
-use super::table::{Table, printable};
+use super::connect;
+use super::connect::{BrokerAddress, failed};
+use super::output::human::sized;
+use super::output::table::{Table, printable};
 use crate::kafka::client::{LogDirDescription, PlacedPartition, Topics};
 
 /// What to do with log directories.
@@ -70,7 +71,7 @@ pub struct MoveArguments {
 }
 
 pub(super) fn run(command: DirsCommand, out: &mut dyn Write) -> Result<(), CommandError> {
-    session::run(async {
+    connect::run(async {
         match command {
             DirsCommand::List(arguments) => list(&arguments, out).await,
             DirsCommand::Describe(arguments) => describe(&arguments, out).await,

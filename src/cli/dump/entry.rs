@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::cli::moment;
-use crate::cli::table::printable;
+use crate::cli::datetime;
+use crate::cli::output::table::printable;
 use crate::types::Timestamp;
 
 /// A batch, a record, an entry of an index, a line of a checkpoint.
@@ -107,7 +107,7 @@ fn text(value: &Shown) -> String {
         // Quotes only where they help.
         Shown::Json(Value::String(text)) if is_word(text) => text.clone(),
         Shown::Json(value) => value.to_string(),
-        Shown::Time(at) => moment::written(*at),
+        Shown::Time(at) => datetime::written(*at),
         Shown::Bytes(bytes) => match str::from_utf8(bytes) {
             Ok(text) => Value::from(text).to_string(),
             Err(_) => format!("\"{}\"", bytes.escape_ascii()),

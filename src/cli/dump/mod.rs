@@ -9,12 +9,12 @@ mod indexes;
 mod output;
 mod paths;
 mod records;
+pub(super) mod scan;
 mod segment;
 mod small_files;
 mod stream;
 #[cfg(test)]
 mod tests;
-pub(super) mod walk;
 
 use std::io::Write;
 use std::path::PathBuf;

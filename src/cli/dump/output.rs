@@ -6,9 +6,9 @@ use super::DumpArguments;
 use super::entry::Entry;
 use super::paths::Found;
 use crate::cli::CommandError;
-use crate::cli::progress::note;
-use crate::cli::spoken::counted;
-use crate::cli::table::printable;
+use crate::cli::output::human::counted;
+use crate::cli::output::progress::note;
+use crate::cli::output::table::printable;
 
 /// So many problems of one file are listed; the others are counted.
 const LISTED_MAX: u64 = 20;

@@ -6,7 +6,7 @@ use super::entry::Entry;
 use super::output::Output;
 use super::paths::{FileKind, Found};
 use super::records::RecordDump;
-use super::walk::{Step, Walk};
+use super::scan::{Step, Walk};
 use super::{DumpArguments, DumpError, OffsetRange};
 use crate::config::{Codec, TimestampType};
 use crate::env::{FileSystem, OpenMode};

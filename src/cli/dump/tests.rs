@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::Parser;
 
-use super::walk::{Step, Walk};
+use super::scan::{Step, Walk};
 use super::{DumpArguments, OffsetRange, offset_range, run};
 use crate::cli::CommandError;
 use crate::env::{Disk, FileSystem, OpenMode, Random, SeededRandom};

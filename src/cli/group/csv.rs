@@ -7,8 +7,8 @@
 use std::collections::HashSet;
 use std::str::FromStr;
 
-use crate::cli::table::printable;
-use crate::cli::text::{LineReader, Mode};
+use crate::cli::line_reader::{LineReader, Mode};
+use crate::cli::output::table::printable;
 use crate::types::PartitionIndex;
 
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];

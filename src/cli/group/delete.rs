@@ -7,8 +7,8 @@ use clap::Args;
 use super::lag::Named;
 use super::scope::TopicScope;
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::table::{Table, printable};
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::output::table::{Table, printable};
 use crate::kafka::client::{Client, PartitionOutcome};
 
 /// Which groups.

@@ -5,12 +5,12 @@ use std::io::{self, Write};
 
 use clap::Args;
 
-use super::behind::behind;
 use super::lag::{self, Ends, Named};
+use super::time_lag::behind;
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::spoken::spoken;
-use crate::cli::table::{Table, printable};
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::output::human::spoken;
+use crate::cli::output::table::{Table, printable};
 use crate::kafka::client::{Client, Coordinated, GroupDescription, GroupMember, GroupType};
 use crate::types::Offset;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::cli::CommandError;
-use crate::cli::session::failed;
+use crate::cli::connect::failed;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, CommittedOffset, ListedPartition, OffsetAt};
 use crate::types::{Offset, PartitionIndex};

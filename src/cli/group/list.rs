@@ -7,8 +7,8 @@ use clap::Args;
 
 use super::lag::{self, Ends, Named};
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::table::Table;
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::output::table::Table;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, ListedGroup};
 use crate::types::Offset;

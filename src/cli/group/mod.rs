@@ -1,6 +1,5 @@
 //! `highwater group`: list, describe, reset offsets, delete.
 
-mod behind;
 mod csv;
 mod delete;
 mod describe;
@@ -9,13 +8,14 @@ mod list;
 mod plan;
 mod reset;
 mod scope;
+mod time_lag;
 
 use std::io::Write;
 
 use clap::Subcommand;
 
 use super::CommandError;
-use super::session;
+use super::connect;
 
 /// What to do with groups.
 #[derive(Debug, Subcommand)]
@@ -65,7 +65,7 @@ Examples:
 }
 
 pub(super) fn run(command: GroupCommand, out: &mut dyn Write) -> Result<(), CommandError> {
-    session::run(async {
+    connect::run(async {
         match command {
             GroupCommand::List(arguments) => list::list(&arguments, out).await,
             GroupCommand::Describe(arguments) => describe::describe(&arguments, out).await,

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::ProduceArguments;
-use crate::cli::progress::note;
-use crate::cli::table::printable;
+use crate::cli::output::progress::note;
+use crate::cli::output::table::printable;
 
 /// A record to be; null is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

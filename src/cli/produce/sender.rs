@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::ProduceArguments;
 use super::parse::Line;
+use super::partitioner::partition_of;
 use crate::cli::CommandError;
-use crate::cli::partitioner::partition_of;
-use crate::cli::progress::{Progress, note};
-use crate::cli::session::failed;
+use crate::cli::connect::failed;
+use crate::cli::output::progress::{Progress, note};
 use crate::env::{Clock, Random, SystemClock, SystemRandom};
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, Topics};

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use clap::Args;
 
 use super::CommandError;
+use super::output::table::printable;
 use super::stopped_node::NodeArguments;
-use super::table::printable;
 use crate::config::{ALLOW_UNENFORCED_ACLS, BrokerSettings};
 use crate::env::{Env, FileLock, FileSystem, Overlay};
 use crate::storage::LOCK_FILE;

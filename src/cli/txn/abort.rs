@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::OnePartition;
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
+use crate::cli::connect::{BrokerAddress, failed};
 use crate::kafka::client::{ActiveProducer, Client};
 use crate::types::{
     Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,

@@ -7,9 +7,9 @@ use clap::Args;
 
 use super::since;
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::spoken::spoken;
-use crate::cli::table::printable;
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::output::human::spoken;
+use crate::cli::output::table::printable;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::TransactionDescription;
 use crate::types::Timestamp;

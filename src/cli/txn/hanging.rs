@@ -8,9 +8,9 @@ use clap::Args;
 
 use super::{index, since};
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::spoken::spoken;
-use crate::cli::table::Table;
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::output::human::spoken;
+use crate::cli::output::table::Table;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{

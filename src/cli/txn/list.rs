@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cli::CommandError;
-use crate::cli::moment;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::table::Table;
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::datetime;
+use crate::cli::output::table::Table;
 use crate::kafka::client::TransactionFilter;
 use crate::types::ProducerId;
 
@@ -38,7 +38,7 @@ pub struct ListArguments {
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     producer_id: Vec<i64>,
     /// Only those that have been open for longer, such as PT1M; with --state also those in that state that never were open
-    #[arg(long, value_name = "DURATION", value_parser = moment::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = datetime::duration)]
     longer_than: Option<Duration>,
     /// Only those whose whole transactional id this regular expression matches
     #[arg(long, value_name = "EXPRESSION")]

@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::CommandError;
-use super::session;
+use super::connect;
 use crate::types::{PartitionIndex, Timestamp};
 
 /// What to do with transactions.
@@ -74,7 +74,7 @@ fn index(text: &str) -> Result<PartitionIndex, String> {
 }
 
 pub(super) fn run(command: TransactionCommand, out: &mut dyn Write) -> Result<(), CommandError> {
-    session::run(async {
+    connect::run(async {
         match command {
             TransactionCommand::List(arguments) => list::list(arguments, out).await,
             TransactionCommand::Describe(arguments) => describe::describe(&arguments, out).await,

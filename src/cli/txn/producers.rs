@@ -6,9 +6,9 @@ use clap::Args;
 
 use super::{OnePartition, since};
 use crate::cli::CommandError;
-use crate::cli::session::{BrokerAddress, failed};
-use crate::cli::spoken::spoken;
-use crate::cli::table::Table;
+use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::output::human::spoken;
+use crate::cli::output::table::Table;
 use crate::env::{Clock, SystemClock};
 use crate::types::Timestamp;
 

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 
-use super::patience::Patience;
+use super::retry::Patience;
 use super::{Client, ClientError};
 use crate::kafka::codec;
 use crate::types::Uuid;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use kafka_protocol::messages::FindCoordinatorRequest;
 
-use super::patience::Patience;
+use super::retry::Patience;
 use super::{Client, ClientError};
 use crate::kafka::codec;
 

@@ -11,7 +11,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
 use super::admin::topic_name;
-use super::patience::{Patience, passes};
+use super::retry::{Patience, passes};
 use super::{Client, ClientError};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};

@@ -80,7 +80,7 @@ impl ClientError {
                 true
             }
             Self::Broker { code, .. } => {
-                super::patience::passes(*code) || *code == ErrorCode::KafkaStorageError
+                super::retry::passes(*code) || *code == ErrorCode::KafkaStorageError
             }
             Self::Malformed { .. } | Self::Unsupported { .. } => false,
         }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::assignment::assigned_partitions;
-use super::patience::Patience;
+use super::retry::Patience;
 use super::{Client, ClientError};
 use crate::kafka::{ErrorCode, codec};
 use crate::types::PartitionIndex;

@@ -6,29 +6,29 @@
 
 mod admin;
 mod assignment;
-mod committed;
+mod connection;
 mod coordinator;
 mod data;
 mod error;
+mod group_offsets;
 mod groups;
-mod link;
 mod log_dirs;
-mod patience;
+mod retry;
 mod topic;
 mod transactions;
 
+use self::connection::Link;
+pub use self::connection::{Connect, REQUEST_TIMEOUT};
+pub use self::group_offsets::{CommittedOffset, PartitionOutcome};
+pub(crate) use self::retry::Backoff;
 pub use admin::{
     BrokerAddress, ClusterDescription, NewTopic, PartitionDescription, TopicDescription, Topics,
 };
-pub use committed::{CommittedOffset, PartitionOutcome};
 pub use coordinator::Coordinated;
 pub use data::{Acks, FetchFrom, Fetched, ListedOffset, ListedPartition, OffsetAt, ProduceTo};
 pub use error::ClientError;
 pub use groups::{GroupDescription, GroupMember, GroupType, ListedGroup};
-use link::Link;
-pub use link::{Connect, REQUEST_TIMEOUT};
 pub use log_dirs::{LogDirDescription, PlacedPartition};
-pub(crate) use patience::Backoff;
 pub use transactions::{
     ActiveProducer, ListedTransaction, TransactionDescription, TransactionFilter,
 };

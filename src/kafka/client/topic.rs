@@ -4,7 +4,7 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::admin::AutoCreate;
-use super::patience::Backoff;
+use super::retry::Backoff;
 use super::{Client, ClientError, ClusterDescription, Topics};
 use crate::kafka::{ErrorCode, codec};
 

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 
 use super::admin::topic_name;
-use super::patience::Patience;
+use super::retry::Patience;
 use super::{Client, ClientError, Coordinated};
 use crate::kafka::codec;
 use crate::types::{

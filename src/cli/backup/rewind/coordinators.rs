@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::point::Decision;
-use super::stored_log::{Open, StoredLog, each_record};
+use crate::cli::backup::stored_log::{Open, StoredLog, each_record};
 use crate::coordinator::records::{self, GroupRecord};
 use crate::coordinator::transactions::{self, Transaction, TransactionState};
 use crate::types::{Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicPartition};
 
 /// Committed offsets and transactions.
 #[derive(Debug, Default)]
-pub(super) struct Coordinators {
+pub(in crate::cli::backup) struct Coordinators {
     commits: BTreeMap<(String, TopicPartition), Offset>,
     transactions: BTreeMap<String, Transaction>,
 }
 
 /// What that comes to for one partition each.
 #[derive(Debug, Default)]
-pub(super) struct Expectations {
+pub(in crate::cli::backup) struct Expectations {
     committed: BTreeMap<TopicPartition, Offset>,
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will end at their time-out.

@@ -9,7 +9,6 @@
 
 mod coordinators;
 mod point;
-mod stored_log;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,11 +16,11 @@ use std::path::{Path, PathBuf};
 
 use self::coordinators::{Coordinators, Expectations};
 use self::point::{ClockSetBack, End, EndFinder, Knowledge};
-use self::stored_log::StoredLog;
-pub(super) use self::stored_log::each_record;
 use super::manifest::Manifest;
-use super::moment::{Role, role};
-use crate::cli::moment::written;
+use super::snapshot::{Role, role};
+use super::stored_log::StoredLog;
+pub(super) use super::stored_log::each_record;
+use crate::cli::datetime::written;
 use crate::env::{FileSystem, write_atomically};
 use crate::log::format::partition_metadata;
 use crate::metadata::Image;

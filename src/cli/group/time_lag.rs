@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::lag::{Ends, Named};
 use crate::cli::CommandError;
-use crate::cli::fetched;
-use crate::cli::session::failed;
+use crate::cli::connect::failed;
+use crate::cli::record;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::{Client, FetchFrom};
 use crate::log::Isolation;
@@ -41,7 +41,7 @@ pub(super) async fn behind(
         let fetched = client.fetch(from).await.map_err(|error| failed(&error))?;
         let Some((_, stored)) = scan(&fetched.records).next() else { break };
         // A batch that cannot be read is a matter for whoever consumes it, not for this question.
-        let records = fetched::read(&stored).unwrap_or_default();
+        let records = record::read(&stored).unwrap_or_default();
         if let Some(record) = records.iter().find(|record| record.offset >= next) {
             return Ok(age(record.timestamp, SystemClock::default().wall()));
         }

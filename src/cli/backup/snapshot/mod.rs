@@ -13,8 +13,8 @@
 //!
 //! An attempt is repeated only if its result cannot be proved consistent; see [`AttemptError`].
 
+mod first_pass;
 mod pinned_log;
-mod survey;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -25,12 +25,12 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use self::first_pass::Survey;
 pub(super) use self::pinned_log::{PinnedLog, PinnedSegment, segment_base};
-use self::survey::Survey;
 use self::tail::Tail;
 use self::transactions::CoordinatorState;
 use super::BackupError;
-use super::roots::Roots;
+use super::log_dirs::Roots;
 use crate::env::{Env, Pins, give_way};
 use crate::storage::DirectoryName;
 use crate::types::Timestamp;
@@ -178,7 +178,7 @@ impl<'a> Finder<'a> {
             logs.extend(PinnedLog::open(files, (*root, &path), pins, 0)?);
         }
         let pinned: HashSet<_> = logs.iter().map(|log| (log.root, log.name.clone())).collect();
-        let mut names = survey::partitions(files, self.roots)?;
+        let mut names = self::first_pass::partitions(files, self.roots)?;
         names.retain(|name| !pinned.contains(name));
         names.sort_by_cached_key(|(_, name)| role(name) == Role::Transactions);
         let needed = |name: &str| match self.compacted.contains(name) {

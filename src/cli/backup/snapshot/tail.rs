@@ -5,7 +5,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use super::survey::Survey;
+use super::first_pass::Survey;
 use super::{AttemptError, PinnedLog, PinnedSegment, Role};
 use crate::env::File;
 use crate::log::batch::{BatchHeader, HEADER_LEN};

@@ -10,9 +10,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::survey::is_gone;
+use super::first_pass::is_gone;
 use super::{AttemptError, Role, role};
-use crate::cli::dump::walk::{Step, Walk};
+use crate::cli::dump::scan::{Step, Walk};
 use crate::env::{File, FileSystem, PinnedFile, Pins};
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::scan::StoredBatch;

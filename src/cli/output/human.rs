@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The two largest units of a duration.
-pub(super) fn spoken(duration: Duration) -> String {
+pub(in crate::cli) fn spoken(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
     if days > 0 {
@@ -18,12 +18,12 @@ pub(super) fn spoken(duration: Duration) -> String {
 }
 
 /// `1 record`, `2 records`.
-pub(super) fn counted(count: u64, noun: &str) -> String {
+pub(in crate::cli) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// A size in binary units, as one word: `512B`, `1.5GiB`.
-pub(super) fn sized(bytes: i64) -> String {
+pub(in crate::cli) fn sized(bytes: i64) -> String {
     let (mut size, mut unit) = (bytes as f64, None);
     for next in ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] {
         if size >= 1023.95 {

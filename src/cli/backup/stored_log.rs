@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::point::Place;
-use crate::cli::dump::walk::{Step, Walk};
+use super::rewind::point::Place;
+use crate::cli::dump::scan::{Step, Walk};
 use crate::env::{File, FileSystem, OpenMode, write_atomically};
 use crate::log::batch::{HEADER_LEN, set_offset_and_epoch};
 use crate::log::build_marker;
@@ -220,10 +220,7 @@ impl<'a> StoredLog<'a> {
 }
 
 /// Keys and values of the records of a batch that can be read. A marker has none of interest.
-pub(in crate::cli::backup) fn each_record(
-    batch: &StoredBatch<'_>,
-    mut visit: impl FnMut(&[u8], Option<&[u8]>),
-) {
+pub(super) fn each_record(batch: &StoredBatch<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) {
     let Some(header) = batch.header().filter(|header| !header.is_control()) else { return };
     let bytes = &batch.bytes()[HEADER_LEN..];
     let Ok(mut records) = RecordReader::new(&header, bytes, DECOMPRESSED_BYTES_MAX) else { return };

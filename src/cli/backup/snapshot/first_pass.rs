@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::{AttemptError, PinnedLog, segment_base};
 use crate::cli::backup::BackupError;
-use crate::cli::backup::roots::Roots;
+use crate::cli::backup::log_dirs::Roots;
 use crate::env::{Env, FileSystem};
 use crate::storage::DirectoryName;
 use crate::types::{Offset, Timestamp};

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::moment::{duration, moment};
+use crate::cli::datetime::{duration, moment};
 use crate::types::Timestamp;
 
 /// Where to begin in each partition.

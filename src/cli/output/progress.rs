@@ -3,13 +3,13 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
-use super::spoken::counted;
+use super::human::counted;
 use crate::env::{Clock, SystemClock, is_standard_output_stored};
 
 const EVERY: Duration = Duration::from_millis(500);
 
 /// Writes a line to standard error, in place of a progress line if there is one.
-pub(super) fn note(text: &str) {
+pub(in crate::cli) fn note(text: &str) {
     let clear = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
     // The command goes on if nobody reads standard error.
     let _ = writeln!(io::stderr(), "{clear}{text}");

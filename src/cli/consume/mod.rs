@@ -2,6 +2,8 @@
 
 mod aborted;
 mod follow;
+pub(super) mod format;
+pub(super) mod position;
 
 use std::io::Write;
 use std::time::Duration;
@@ -10,13 +12,15 @@ use clap::{Args, ValueEnum};
 
 use self::aborted::AbortedFilter;
 use self::follow::follow;
+use self::format::LineFormat;
+use self::position::From;
 use super::CommandError;
-use super::fetched::{self, Record};
-use super::format::LineFormat;
-use super::moment::ago;
-use super::position::From;
-use super::progress::{Progress, note};
-use super::session::{self, BrokerAddress, failed};
+use super::connect;
+use super::connect::{BrokerAddress, failed};
+use super::datetime::ago;
+use super::output::progress::{Progress, note};
+use super::record;
+use super::record::Record;
 use crate::kafka::client::{Client, ClientError, FetchFrom, OffsetAt, Topics};
 use crate::log::Isolation;
 use crate::log::scan::scan;
@@ -96,7 +100,7 @@ impl IsolationName {
 }
 
 pub(super) fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    session::run(consume(arguments, out))
+    connect::run(consume(arguments, out))
 }
 
 /// Writes the records asked for to `out`.
@@ -262,7 +266,7 @@ async fn fetch(
     let mut aborted = AbortedFilter::new(aborted);
     let mut decoded = Decoded { records: Vec::new(), bytes: 0, next: offset };
     for (_, stored) in scan(&fetched.records) {
-        let records = fetched::read(&stored).map_err(FetchError::Unreadable)?;
+        let records = record::read(&stored).map_err(FetchError::Unreadable)?;
         if !stored.header().is_some_and(|header| aborted.is_aborted(&header)) {
             decoded.records.extend(records.into_iter().filter(|record| record.offset >= offset));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::CommandError;
-use super::table::printable;
+use super::output::table::printable;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, Connect};
 

@@ -4,6 +4,7 @@
 //! of the size of the buffer. One request is in flight at a time.
 
 mod parse;
+pub(super) mod partitioner;
 mod sender;
 
 use std::io::{self, BufRead, BufReader, Write};
@@ -13,11 +14,12 @@ use clap::{Args, ValueEnum};
 use self::parse::Parser;
 use self::sender::Sender;
 use super::CommandError;
-use super::fetched::Header;
-use super::progress::note;
-use super::session::{self, BrokerAddress};
-use super::spoken::counted;
-use super::text::{LineReader, Mode};
+use super::connect;
+use super::connect::BrokerAddress;
+use super::line_reader::{LineReader, Mode};
+use super::output::human::counted;
+use super::output::progress::note;
+use super::record::Header;
 use crate::config::Codec;
 use crate::kafka::client;
 
@@ -132,7 +134,7 @@ fn header(text: &str) -> Result<Header, String> {
 
 pub(super) fn run(arguments: &ProduceArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut input = BufReader::with_capacity(INPUT_BYTES, io::stdin().lock());
-    session::run(produce(arguments, &mut input, out))
+    connect::run(produce(arguments, &mut input, out))
 }
 
 /// Sends everything that `input` has and says how much it was.

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 /// Text from a client, made safe for one line of a terminal: control characters, line separators
 /// and bidirectional overrides become escapes such as `\n` and `\u{1b}`.
-pub(super) fn printable(text: &str) -> Cow<'_, str> {
+pub(in crate::cli) fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
@@ -25,18 +25,18 @@ fn needs_escape(character: char) -> bool {
 
 /// Rows under a heading.
 #[derive(Debug)]
-pub(super) struct Table<const N: usize> {
+pub(in crate::cli) struct Table<const N: usize> {
     rows: Vec<[String; N]>,
 }
 
 impl<const N: usize> Table<N> {
     /// A table without rows.
-    pub(super) fn new(heading: [&str; N]) -> Self {
+    pub(in crate::cli) fn new(heading: [&str; N]) -> Self {
         Self { rows: vec![heading.map(str::to_owned)] }
     }
 
     /// Adds a row; an empty field is shown as `-`, and control characters are escaped.
-    pub(super) fn push(&mut self, row: [String; N]) {
+    pub(in crate::cli) fn push(&mut self, row: [String; N]) {
         let shown = |field: String| match field.is_empty() {
             true => "-".to_owned(),
             false => printable(&field).into_owned(),
@@ -45,7 +45,7 @@ impl<const N: usize> Table<N> {
     }
 
     /// Writes heading and rows, fields two spaces apart, nothing behind the last.
-    pub(super) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(in crate::cli) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let len = |field: &String| field.chars().count();
         let widths: [usize; N] = std::array::from_fn(|column| {
             self.rows.iter().map(|row| len(&row[column])).max().unwrap_or(0)

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
-use super::fetched::Record;
+use crate::cli::record::Record;
 use crate::types::PartitionIndex;
 
 /// What is printed of a record.
@@ -51,7 +51,7 @@ pub enum Column {
 }
 
 impl LineFormat {
-    pub(super) fn write(
+    pub(in crate::cli) fn write(
         &self,
         out: &mut dyn Write,
         topic: &str,

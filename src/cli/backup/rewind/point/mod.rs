@@ -23,7 +23,7 @@ mod tests;
 
 /// Where a batch ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(in crate::cli::backup) struct Place {
     /// Of the log's segments.
     pub segment: usize,
     /// In its file.
@@ -32,7 +32,7 @@ pub(super) struct Place {
 
 /// What is known of one log beside what is in it.
 #[derive(Debug)]
-pub(super) struct Knowledge<'a> {
+pub(in crate::cli::backup) struct Knowledge<'a> {
     pub at: Timestamp,
     /// Only the broker writes to it.
     pub is_coordinators: bool,
@@ -44,7 +44,7 @@ pub(super) struct Knowledge<'a> {
 
 /// What became of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Decision {
+pub(in crate::cli::backup) struct Decision {
     pub epoch: ProducerEpoch,
     /// Its markers are not older.
     pub at: Timestamp,
@@ -52,14 +52,14 @@ pub(super) struct Decision {
 
 /// The clock of the broker went back over the point, so that it names two moments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ClockSetBack {
+pub(in crate::cli::backup) struct ClockSetBack {
     pub before: Timestamp,
     pub after: Timestamp,
 }
 
 /// Where a log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct End {
+pub(in crate::cli::backup) struct End {
     /// `None` is the start of the log.
     pub place: Option<Place>,
     /// Records behind it.
@@ -72,7 +72,7 @@ pub(super) struct End {
 
 /// Looks at the batches of a log in their order.
 #[derive(Debug)]
-pub(super) struct EndFinder<'a> {
+pub(in crate::cli::backup) struct EndFinder<'a> {
     known: Knowledge<'a>,
     /// Producers whose decided transaction has its marker: what follows is of the next one.
     marked: BTreeSet<ProducerId>,
