@@ -73,6 +73,7 @@ impl AnyCommand {
     }
 }
 
-fn parser() -> clap::Command {
+/// The definition of all commands and flags.
+pub(super) fn parser() -> clap::Command {
     Arguments::command().subcommand(RepairArguments::augment_args(clap::Command::new(REPAIR)))
 }

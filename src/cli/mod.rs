@@ -18,6 +18,8 @@ mod line_reader;
 mod output;
 mod produce;
 mod record;
+#[cfg(test)]
+mod reference;
 mod repair;
 mod stopped_node;
 #[cfg(test)]

@@ -5,15 +5,13 @@
 //! does not is recognized by a file that is older than the topic.
 
 use std::collections::HashMap;
-use std::io;
 use std::path::Path;
 
 use super::BackupError;
-use crate::env::{EntryKind, FileSystem, write_atomically};
-use crate::log::segment_bases;
+use crate::env::FileSystem;
 use crate::metadata::Image;
 use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
-use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY, OffsetCheckpoint, boot_mark};
+use crate::storage::{Checkpoint, OffsetCheckpoint};
 use crate::types::{Offset, Timestamp, TopicId, TopicPartition};
 
 /// How far a file's modification time can lag behind the clock: one tick of the kernel.
@@ -85,25 +83,4 @@ impl CheckpointFile {
         });
         if entries.len() == count { self.bytes } else { encode_offsets(&entries) }
     }
-}
-
-/// Records that all segments of a restored log directory but the last of each log are whole.
-///
-/// Recovery would otherwise take a gap between segments for writes lost in a crash, and truncate
-/// the log there. A topic that was once compacted has such gaps.
-pub(super) fn write_recovery_points(files: &dyn FileSystem, root: &Path) -> io::Result<()> {
-    let mut points = OffsetCheckpoint::new();
-    for entry in files.list(root)? {
-        if entry.kind == EntryKind::Directory
-            && entry.name != METADATA_DIRECTORY
-            && let Some(partition) = DirectoryName::parse(&entry.name).partition()
-            && let [_, .., (last_base, _)] = segment_bases(files, &root.join(&entry.name))?[..]
-        {
-            points.insert(partition, last_base);
-        }
-    }
-    let path = root.join(Checkpoint::RecoveryPoint.file_name());
-    write_atomically(files, &path, &encode_offsets(&points))?;
-    // Nor is a write missing in the last segments, so zeros there are damage.
-    boot_mark::create(files, root)
 }

@@ -7,9 +7,9 @@ use super::archive::ArchiveWriter;
 use super::log_dirs::Roots;
 use super::manifest::{Manifest, Member, archived_path};
 use super::plan::{From, Plan, Source};
-use super::progress::Shown;
 use super::resume::{self, Resume};
 use super::verify::SegmentCheck;
+use crate::cli::output::progress::Progress;
 use crate::env::FileSystem;
 
 /// Where a backup goes.
@@ -28,12 +28,12 @@ pub(super) fn copy(
     plan: Plan,
     mut to: Destination<'_>,
 ) -> Result<Manifest, BackupError> {
-    let mut shown = Shown::new("backed up", plan.bytes());
+    let mut progress = Progress::for_copy("backed up", plan.bytes());
     let Plan { sources, mut manifest } = plan;
     if let Some(resume) = &mut to.resume {
         manifest.members = std::mem::take(&mut resume.done);
     }
-    shown.add(manifest.members.iter().filter(|m| !m.is_absent()).map(|m| m.bytes).sum());
+    progress.add_bytes(manifest.members.iter().filter(|m| !m.is_absent()).map(|m| m.bytes).sum());
     let mut expired = None;
     for (index, source) in sources.into_iter().enumerate() {
         let log = source.segment().map(|(directory, _)| directory.to_owned());
@@ -46,7 +46,7 @@ pub(super) fn copy(
             if let Some(opened) = opened {
                 let mut check = check_of(&source, opened.bytes());
                 let added = to.archive.member(&path, &opened, manifest.taken, |bytes| {
-                    shown.add(bytes.len() as u64);
+                    progress.add_bytes(bytes.len() as u64);
                     check.iter_mut().for_each(|check| check.feed(bytes));
                 });
                 member = added.map_err(BackupError::at(to.name))?;

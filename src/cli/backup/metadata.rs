@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::BackupError;
 use super::log_dirs::Roots;
-use super::rewind::each_record;
 use super::snapshot::{AttemptError, segment_base};
+use super::stored_log::each_record;
 use crate::cli::dump::scan::{Step, Walk};
 use crate::env::{File, FileSystem, PinnedFile, Pins};
 use crate::metadata::Image;

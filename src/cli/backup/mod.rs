@@ -12,12 +12,11 @@ mod log_dirs;
 pub(super) mod manifest;
 mod metadata;
 mod plan;
-mod progress;
 pub(super) mod restore;
 mod resume;
 mod rewind;
 mod snapshot;
-pub(super) mod stored_log;
+mod stored_log;
 mod tar_reader;
 #[cfg(test)]
 mod tests;
@@ -35,13 +34,14 @@ use self::log_dirs::Roots;
 use self::manifest::Manifest;
 use self::plan::Plan;
 use self::resume::Resume;
-use self::snapshot::Finder;
 use super::CommandError;
 use super::broker_arguments::BrokerArguments;
 use super::output::human::counted;
+use super::output::progress::note;
 use super::output::table::printable;
 use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::{Env, FileSystem, raise_descriptor_limit};
+use snapshot::Finder;
 
 /// The archive name that stands for standard output or input.
 const STANDARD_STREAM: &str = "-";
@@ -68,8 +68,8 @@ pub struct BackupArguments {
     #[arg(long, value_name = "LEVEL", default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
     /// Timeout for finding a consistent state of all logs
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
-    patience: u64,
+    #[arg(long, visible_alias = "patience", value_name = "SECONDS", default_value_t = 30)]
+    snapshot_timeout: u64,
     /// Discard what an interrupted backup has written, and begin again
     #[arg(long)]
     restart: bool,
@@ -144,7 +144,7 @@ pub(super) fn run(arguments: &BackupArguments, out: &mut dyn Write) -> Result<()
     warn_of_problems(&made);
     let summary = format!("{}: {}", arguments.archive.display(), summary(&made));
     match is_stream {
-        true => progress::say(&summary),
+        true => note(&summary),
         false => writeln!(out, "{summary}")?,
     }
     if arguments.strict && !made.problems.is_empty() {
@@ -164,19 +164,19 @@ fn summary(manifest: &Manifest) -> String {
         "{} partitions, {} files, {bytes} bytes, as of {}{problems}",
         manifest.partitions,
         manifest.members.len(),
-        super::datetime::written(manifest.taken)
+        super::datetime::format_timestamp(manifest.taken)
     )
 }
 
 fn warn_of_problems(manifest: &Manifest) {
     for problem in manifest.problems.iter().take(LISTED_MAX) {
-        progress::say(&format!("warning: {}", printable(problem)));
+        note(&format!("warning: {}", printable(problem)));
     }
     if let Some(more @ 1..) = manifest.problems.len().checked_sub(LISTED_MAX) {
-        progress::say(&format!("warning: {more} more are listed in {}", manifest::FILE_NAME));
+        note(&format!("warning: {more} more are listed in {}", manifest::FILE_NAME));
     }
     if !manifest.problems.is_empty() {
-        progress::say(
+        note(
             "warning: the archive has these logs as they were on disk; see `highwater check` and \
              `highwater repair`",
         );
@@ -195,9 +195,9 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
     }
     let (plan, resume) = match Resume::open(files, archive).map_err(BackupError::at(archive))? {
         Some(mut resume) => {
-            let plan = Plan::again(&roots, &mut resume)?;
+            let plan = resume.restore_plan(&roots)?;
             let (done, all) = (resume.done.len(), plan.sources.len());
-            progress::say(&format!("the interrupted backup goes on: {done} of {all} files done"));
+            note(&format!("the interrupted backup goes on: {done} of {all} files done"));
             (plan, resume)
         }
         None => {
@@ -230,9 +230,9 @@ fn stream(
 
 fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, BackupError> {
     let mut finder = Finder::new(env, roots);
-    let patience = Duration::from_secs(arguments.patience);
+    let timeout = Duration::from_secs(arguments.snapshot_timeout);
     let capture =
-        self::snapshot::with_retries(env, patience, || capture::capture(env, roots, &mut finder))?;
+        snapshot::with_retries(env, timeout, || capture::capture(env, roots, &mut finder))?;
     if !capture.missing.is_empty() && !arguments.incomplete {
         let names: Vec<&str> =
             capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();

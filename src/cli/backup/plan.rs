@@ -11,9 +11,8 @@ use super::BackupError;
 use super::capture::Capture;
 use super::log_dirs::Roots;
 use super::manifest::Manifest;
-use super::resume::Resume;
 use super::snapshot::{PinnedLog, segment_base};
-use crate::env::{File, FileSystem, OpenMode, PinnedFile, Pins};
+use crate::env::{File, FileSystem, OpenMode, PinnedFile};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::topic_id_in;
@@ -105,26 +104,6 @@ impl Plan {
         Ok(Self { sources, manifest })
     }
 
-    /// Resumes a plan, and pins the files that are not in the archive yet.
-    pub fn again(roots: &Roots, resume: &mut Resume) -> Result<Self, BackupError> {
-        if resume.manifest.directories != roots.paths.len() {
-            return Err(BackupError::Refused(format!(
-                "the interrupted backup is of {} log directories: name them as before, or --restart begins again",
-                resume.manifest.directories
-            )));
-        }
-        let mut sources = std::mem::take(&mut resume.sources);
-        let mut pins = Pins::within_limits();
-        for source in sources.iter_mut().skip(resume.done.len()) {
-            let From::Prefix(prefix) = &mut source.from else { continue };
-            let path = roots.paths[source.root].join(&source.path);
-            let file = pins.open(&path, 0).ok().filter(PinnedFile::is_pinned);
-            let file = file.filter(|file| prefix.matches(file));
-            prefix.file = file.map(|file| Arc::new(file) as Arc<dyn File>);
-        }
-        Ok(Self { sources, manifest: resume.manifest.clone() })
-    }
-
     /// How much is known to be copied.
     pub fn bytes(&self) -> u64 {
         let bytes = |source: &Source| match &source.from {
@@ -189,7 +168,7 @@ impl Prefix {
         Ok(None)
     }
 
-    fn matches(&self, file: &dyn File) -> bool {
+    pub fn matches(&self, file: &dyn File) -> bool {
         tail_crc_of(file, self.bytes).is_ok_and(|crc| crc == self.tail_crc)
     }
 }

@@ -12,20 +12,19 @@ use clap::Args;
 use serde_json::json;
 use zstd::stream::read::Decoder;
 
-use super::checkpoints::write_recovery_points;
 use super::manifest::{self, Manifest, Member};
-use super::progress::Shown;
 use super::rewind::{Point, RewindError, Rewound, rewind};
-use super::snapshot::segment_base;
 use super::tar_reader::next_member;
 use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_of_problems, with_suffix};
 use crate::cli::CommandError;
-use crate::cli::datetime::{moment, written};
+use crate::cli::datetime::{format_timestamp, parse_timestamp};
+use crate::cli::output::progress::Progress;
 use crate::cli::output::table::printable;
 use crate::env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
-use crate::log::topic_id_in;
+use crate::log::{segment_bases, topic_id_in};
+use crate::storage::checkpoint_file::encode_offsets;
 use crate::storage::manifest::Manifest as PartitionManifest;
-use crate::storage::{DirectoryName, MetaProperties};
+use crate::storage::{Checkpoint, DirectoryName, MetaProperties, OffsetCheckpoint, boot_mark};
 use crate::types::Timestamp;
 
 /// Says which archive an unfinished directory is restored from.
@@ -53,7 +52,7 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
     data_dir: Vec<PathBuf>,
     /// Leave out what was written or changed after this point in time, such as 2026-05-01T14:02:00 or 2026-05-01T14:02+02:00
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     at: Option<Timestamp>,
     /// With --at: go on where the archive does not have everything of that time any more
     #[arg(long, requires = "at")]
@@ -129,7 +128,7 @@ fn say_rewound(at: Timestamp, rewound: &Rewound, out: &mut dyn Write) -> io::Res
     writeln!(
         out,
         "taken back to {}: {} records of {} partitions were left out",
-        written(at),
+        format_timestamp(at),
         rewound.records,
         rewound.logs
     )?;
@@ -176,9 +175,7 @@ fn restore(
         None => None,
     };
     for directory in roots {
-        record_partitions(disk, directory).map_err(RestoreError::at(directory))?;
-        sync_all(files, directory).map_err(RestoreError::at(directory))?;
-        write_recovery_points(files, directory).map_err(RestoreError::at(directory))?;
+        finalize_log_dir(disk, directory).map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
         let path = roots[*root].join(MetaProperties::FILE_NAME);
@@ -193,19 +190,37 @@ fn restore(
     Ok((manifest, rewound))
 }
 
-/// Writes the partition manifest, so that a log that is lost before the broker has first opened it
-/// is not served as empty.
-fn record_partitions(files: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
-    let partitions = PartitionManifest::load(files, root)?;
-    for name in directories(files.as_ref(), root)? {
+/// Makes a restored log directory durable, and writes the files that recovery relies on:
+///
+/// - The partition manifest, so that a log that is lost before the broker first opens it is not
+///   served as an empty log.
+/// - A recovery point at the base offset of each log's last segment. Recovery would otherwise
+///   treat a gap between segments as writes lost in a crash and truncate the log there, and a topic
+///   that was ever compacted has such gaps.
+/// - The boot marker. No write is missing from the last segments either, so zeros there are
+///   corruption.
+fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
+    let files = disk.as_ref();
+    let manifest = PartitionManifest::load(disk, root)?;
+    let mut recovery_points = OffsetCheckpoint::new();
+    for name in directories(files, root)? {
         let Some(partition) = DirectoryName::parse(&name).partition() else { continue };
         let path = root.join(name);
-        let has_segment = files.list(&path)?.iter().any(|file| segment_base(&file.name).is_some());
-        if has_segment && let Some(topic) = topic_id_in(files.as_ref(), &path)? {
-            partitions.record(topic, &[partition])?;
+        let segments = segment_bases(files, &path)?;
+        if !segments.is_empty()
+            && let Some(topic_id) = topic_id_in(files, &path)?
+        {
+            manifest.record(topic_id, std::slice::from_ref(&partition))?;
+        }
+        if let [_, .., (last_base_offset, _)] = segments[..] {
+            recovery_points.insert(partition, last_base_offset);
         }
     }
-    Ok(())
+    // The recovery points assert that the segments are durable, so the sync comes first.
+    sync_all(files, root)?;
+    let path = root.join(Checkpoint::RecoveryPoint.file_name());
+    write_atomically(files, &path, &encode_offsets(&recovery_points))?;
+    boot_mark::create(files, root)
 }
 
 fn count_of_directories(manifest: &Manifest, roots: &[PathBuf]) -> RestoreError {
@@ -276,8 +291,9 @@ fn unpack(
     roots: &[PathBuf],
 ) -> Result<Unpacked, RestoreError> {
     let len = file.len().map_err(RestoreError::at(archive))?;
-    let shown = Shown::new(if roots.is_empty() { "checked" } else { "restored" }, len);
-    let reader = BufReader::with_capacity(CHUNK_BYTES, ArchiveReader { file, position: 0, shown });
+    let progress = Progress::for_copy(if roots.is_empty() { "checked" } else { "restored" }, len);
+    let reader =
+        BufReader::with_capacity(CHUNK_BYTES, ArchiveReader { file, position: 0, progress });
     let broken = |error: io::Error| damaged(archive, format!("it is damaged or cut off: {error}"));
     let decoder = Decoder::with_buffer(reader).map_err(broken)?;
     let mut tar = tar::Archive::new(decoder);
@@ -481,14 +497,14 @@ fn sync_all(files: &dyn FileSystem, root: &Path) -> io::Result<()> {
 struct ArchiveReader {
     file: Arc<dyn File>,
     position: u64,
-    shown: Shown,
+    progress: Progress,
 }
 
 impl Read for ArchiveReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read_at(buffer, self.position)?;
         self.position += read as u64;
-        self.shown.add(read as u64);
+        self.progress.add_bytes(read as u64);
         Ok(read)
     }
 }

@@ -19,10 +19,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use super::BackupError;
+use super::log_dirs::Roots;
 use super::manifest::{Manifest, Member, problems_of_json};
 use super::plan::{From, Plan, Prefix, Source};
 use super::{sync_parent, with_suffix};
-use crate::env::{File, FileSystem, OpenMode, create_private};
+use crate::env::{File, FileSystem, OpenMode, PinnedFile, Pins, create_private};
 use crate::types::Offset;
 
 const VERSION: u64 = 3;
@@ -91,6 +93,26 @@ impl Resume {
         }
         resume.recorded = resume.done.len();
         Ok(Some(resume))
+    }
+
+    /// Rebuilds the plan of an interrupted backup and pins the files that are not archived yet.
+    pub fn restore_plan(&mut self, roots: &Roots) -> Result<Plan, BackupError> {
+        if self.manifest.directories != roots.paths.len() {
+            return Err(BackupError::Refused(format!(
+                "the interrupted backup is of {} log directories: name them as before, or --restart begins again",
+                self.manifest.directories
+            )));
+        }
+        let mut sources = std::mem::take(&mut self.sources);
+        let mut pins = Pins::within_limits();
+        for source in sources.iter_mut().skip(self.done.len()) {
+            let From::Prefix(prefix) = &mut source.from else { continue };
+            let path = roots.paths[source.root].join(&source.path);
+            let file = pins.open(&path, 0).ok().filter(PinnedFile::is_pinned);
+            let file = file.filter(|file| prefix.matches(file));
+            prefix.file = file.map(|file| Arc::new(file) as Arc<dyn File>);
+        }
+        Ok(Plan { sources, manifest: self.manifest.clone() })
     }
 
     /// Writes the plan down before anything else.

@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::rewind::point::Place;
 use crate::cli::dump::scan::{Step, Walk};
 use crate::env::{File, FileSystem, OpenMode, write_atomically};
 use crate::log::batch::{HEADER_LEN, set_offset_and_epoch};
@@ -22,6 +21,15 @@ use crate::types::{
 const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
+
+/// The end position of a batch in a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    /// Index into the segments of the log.
+    pub segment: usize,
+    /// Byte position in the segment file.
+    pub position: u64,
+}
 
 /// The segments of one partition.
 #[derive(Debug)]

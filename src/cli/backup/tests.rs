@@ -42,7 +42,7 @@ impl Planned {
         let roots = Roots { paths: vec![directory.path().to_owned()], identities, metadata: 0 };
         let mut finder = Finder::new(&env, &roots);
         let find = || finder.find(&mut Pins::new(0, pinned));
-        let moment = moment::with_retries(&env, Duration::MAX, find).unwrap();
+        let moment = snapshot::with_retries(&env, Duration::MAX, find).unwrap();
         let capture = Capture {
             at: moment.at,
             logs: moment.logs,

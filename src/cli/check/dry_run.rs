@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::report::{DirectoryFound, GroupFound, Metadata, Report, TransactionFound};
+use super::report::{DirectoryFound, GroupFound, Metadata, Opened, Report, TransactionFound};
 use super::written_by::written_by;
 use crate::app::{self, StartError, Understanding};
 use crate::broker::{Broker, Lookup};
@@ -92,17 +92,6 @@ fn understood(understanding: &Understanding) -> Report {
         directories: understanding.directories().iter().enumerate().map(directory).collect(),
         ..Report::default()
     }
-}
-
-/// What came of opening each partition.
-#[derive(Debug, Default)]
-pub(super) struct Opened {
-    pub(super) partitions: usize,
-    /// Offsets between start and end of the logs.
-    pub(super) offsets: u64,
-    pub(super) bytes: u64,
-    /// Partitions that cannot be served, and why.
-    pub(super) failures: Vec<String>,
 }
 
 fn open_partitions(broker: &Arc<Broker>) -> Opened {

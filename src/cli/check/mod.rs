@@ -44,7 +44,7 @@ pub(super) fn run(arguments: &CheckArguments, out: &mut dyn Write) -> Result<(),
         // Standard output may be JSON; a closed standard error is no reason to fail.
         let _ = writeln!(std::io::stderr(), "warning: {warning}");
     }
-    let report = self::dry_run::run(&disk, &arguments.node, loaded.settings)?;
+    let report = dry_run::run(&disk, &arguments.node, loaded.settings)?;
     if arguments.json {
         report.write_json(out)?
     } else {

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::dry_run::Opened;
 use super::written_by::release;
 use crate::cli::output::table::{Table, printable};
 use crate::metadata::METADATA_VERSION;
@@ -74,6 +73,17 @@ pub(super) struct GroupFound {
 pub(super) struct TransactionFound {
     pub(super) id: String,
     pub(super) state: String,
+}
+
+/// The result of opening every partition.
+#[derive(Debug, Default)]
+pub(super) struct Opened {
+    pub(super) partitions: usize,
+    /// The sum of log end offset minus log start offset over all partitions.
+    pub(super) offsets: u64,
+    pub(super) bytes: u64,
+    /// Partitions that cannot be served, and why.
+    pub(super) failures: Vec<String>,
 }
 
 impl Report {

@@ -51,7 +51,7 @@ pub enum Column {
 }
 
 impl LineFormat {
-    pub(in crate::cli) fn write(
+    pub(super) fn write(
         &self,
         out: &mut dyn Write,
         topic: &str,

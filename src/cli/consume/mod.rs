@@ -2,8 +2,8 @@
 
 mod aborted;
 mod follow;
-pub(super) mod format;
-pub(super) mod position;
+mod format;
+mod position;
 
 use std::io::Write;
 use std::time::Duration;
@@ -114,7 +114,7 @@ pub(super) async fn consume(
         spans.push(span(&mut client, arguments, partition).await?);
     }
     check_start(arguments, &spans)?;
-    let progress = Progress::of_output();
+    let progress = Progress::for_output();
     let mut printer = Printer { arguments, out, left: arguments.max, progress };
     let mut positions = Vec::new();
     for span in &spans {
@@ -305,7 +305,7 @@ impl Printer<'_> {
             self.left = self.left.map(|left| left - 1);
             printed += 1;
         }
-        self.progress.add(printed, decoded.bytes);
+        self.progress.add_records(printed, decoded.bytes);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::cli::datetime::{duration, moment};
+use crate::cli::datetime::{parse_duration, parse_timestamp};
 use crate::types::Timestamp;
 
 /// Where to begin in each partition.
@@ -49,7 +49,7 @@ impl FromStr for From {
 }
 
 fn time_or_age(text: &str) -> Option<From> {
-    moment(text).map(From::Time).or_else(|_| duration(text).map(From::Age)).ok()
+    parse_timestamp(text).map(From::Time).or_else(|_| parse_duration(text).map(From::Age)).ok()
 }
 
 /// Digits only: no sign, no blanks.

@@ -1,5 +1,7 @@
 //! One line of the output: what it is, and its fields in order.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use crate::cli::datetime;
@@ -83,7 +85,7 @@ impl Entry {
                 Shown::Time(at) => ("", Value::from(at.get())),
                 Shown::Bytes(bytes) => match str::from_utf8(bytes) {
                     Ok(text) => ("", Value::from(text)),
-                    Err(_) => ("Base64", Value::from(super::decode::base64(bytes))),
+                    Err(_) => ("Base64", Value::from(base64(bytes))),
                 },
             };
             line.push_str(&format!(",\"{name}{suffix}\":{value}"));
@@ -107,7 +109,7 @@ fn text(value: &Shown) -> String {
         // Quotes only where they help.
         Shown::Json(Value::String(text)) if is_word(text) => text.clone(),
         Shown::Json(value) => value.to_string(),
-        Shown::Time(at) => datetime::written(*at),
+        Shown::Time(at) => datetime::format_timestamp(*at),
         Shown::Bytes(bytes) => match str::from_utf8(bytes) {
             Ok(text) => Value::from(text).to_string(),
             Err(_) => format!("\"{}\"", bytes.escape_ascii()),
@@ -117,4 +119,9 @@ fn text(value: &Shown) -> String {
 
 fn is_word(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "-_.:/+".contains(c))
+}
+
+/// Encodes bytes as Kafka's tools do in JSON.
+pub(super) fn base64(bytes: &[u8]) -> String {
+    STANDARD.encode(bytes)
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::OffsetRange;
 use super::decode::{self, Decoding, Plain};
-use super::entry::Entry;
+use super::entry::{Entry, base64};
 use super::output::Output;
 use crate::log::batch::{BatchHeader, HEADER_LEN, increment_sequence};
 use crate::log::legacy::LegacyMessages;
@@ -184,5 +184,5 @@ fn with_headers(entry: Entry, record: &Record<'_>) -> Entry {
 /// Text where it is text; other bytes as an object, so that nothing is lost.
 fn header_value(value: Option<&[u8]>) -> Value {
     let Some(bytes) = value else { return Value::Null };
-    str::from_utf8(bytes).map_or_else(|_| json!({ "base64": decode::base64(bytes) }), Value::from)
+    str::from_utf8(bytes).map_or_else(|_| json!({ "base64": base64(bytes) }), Value::from)
 }

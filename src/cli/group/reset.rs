@@ -13,7 +13,7 @@ use super::plan::{Place, Planned, Target, plan};
 use super::scope::TopicScope;
 use crate::cli::CommandError;
 use crate::cli::connect::{BrokerAddress, failed};
-use crate::cli::datetime::{ago, duration, moment};
+use crate::cli::datetime::{ago, parse_duration, parse_timestamp};
 use crate::cli::output::table::{Table, printable};
 use crate::env::{Disk, FileSystem};
 use crate::kafka::ErrorCode;
@@ -62,13 +62,13 @@ struct Goal {
     #[arg(long, value_name = "OFFSET")]
     to_offset: Option<i64>,
     /// To the first record at or after this time (ISO 8601; UTC unless it says otherwise)
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     to_datetime: Option<Timestamp>,
     /// So many records on, or back
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
     /// To the first record that is no older (such as 15m, 1h30m or PT15M)
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     by_duration: Option<Duration>,
     /// To what is committed: to pin it within the log, or to export it
     #[arg(long)]

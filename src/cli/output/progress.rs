@@ -1,87 +1,130 @@
-//! Progress of long work, on standard error and only where a person looks at it.
+//! Progress reporting and notices on standard error.
+//!
+//! The progress line is drawn only if standard error is a terminal, and never while records may
+//! appear on the same terminal. Without a terminal, a large copy logs a line at every tenth.
 
 use std::io::{self, IsTerminal, Write};
-use std::time::Duration;
+use std::sync::LazyLock;
+
+use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 use super::human::counted;
-use crate::env::{Clock, SystemClock, is_standard_output_stored};
+use crate::env::is_standard_output_stored;
 
-const EVERY: Duration = Duration::from_millis(500);
+/// A smaller copy finishes too quickly for progress lines to be useful in a log file.
+const LOGGED_BYTES_MIN: u64 = 16 * 1024 * 1024;
 
-/// Writes a line to standard error, in place of a progress line if there is one.
+const RECORDS_TEMPLATE: &str = "{msg}, {decimal_bytes}, {decimal_bytes_per_sec}";
+const COPY_TEMPLATE: &str =
+    "{prefix}: {decimal_bytes} of {decimal_total_bytes}, {decimal_bytes_per_sec} {wide_bar}";
+
+/// Owns the progress line, so that [`note`] can print above it. Hidden without a terminal.
+static DISPLAY: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+
+/// Writes a line to standard error without mixing it with the progress line.
 pub(in crate::cli) fn note(text: &str) {
-    let clear = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
-    // The command goes on if nobody reads standard error.
-    let _ = writeln!(io::stderr(), "{clear}{text}");
+    // A closed standard error is not a reason to fail the command.
+    let _ = DISPLAY.suspend(|| writeln!(io::stderr(), "{text}"));
 }
 
-/// Counts records and bytes, and shows both now and then.
+/// Counts and displays processed records and bytes. Dropping it clears the progress line.
 #[derive(Debug)]
-pub struct Progress {
-    clock: SystemClock,
-    shown: Option<Duration>,
-    visible: bool,
+pub(in crate::cli) struct Progress {
+    bar: ProgressBar,
     records: u64,
-    bytes: u64,
+    /// The tenths of a copy logged so far; `None` if progress is not logged.
+    logged_tenths: Option<u64>,
 }
 
 impl Progress {
-    /// For reading standard input; hidden while a person types it.
-    pub fn of_input() -> Self {
-        Self::new(!io::stdin().is_terminal())
+    /// For records read from standard input; hidden while they are typed on a terminal.
+    pub fn for_input() -> Self {
+        Self::new(RECORDS_TEMPLATE, !io::stdin().is_terminal())
     }
 
-    /// For writing standard output; hidden if that may appear on the same terminal.
-    pub fn of_output() -> Self {
-        Self::new(is_standard_output_stored())
+    /// For records written to standard output; hidden if they may end up on the terminal.
+    pub fn for_output() -> Self {
+        Self::new(RECORDS_TEMPLATE, is_standard_output_stored())
     }
 
-    /// Shows nothing unless standard error is a terminal.
-    fn new(is_wanted: bool) -> Self {
-        Self {
-            clock: SystemClock::default(),
-            shown: None,
-            visible: is_wanted && io::stderr().is_terminal(),
-            records: 0,
-            bytes: 0,
-        }
+    /// For a copy of a known size. `label` is a past participle, such as `restored`.
+    pub fn for_copy(label: &'static str, total_bytes: u64) -> Self {
+        let mut progress = Self::new(COPY_TEMPLATE, true);
+        progress.bar.set_prefix(label);
+        progress.bar.set_length(total_bytes);
+        let is_logged = progress.bar.is_hidden() && total_bytes >= LOGGED_BYTES_MIN;
+        progress.logged_tenths = is_logged.then_some(0);
+        progress
     }
 
-    /// Some more were done.
-    pub fn add(&mut self, records: u64, bytes: u64) {
+    fn new(template: &str, may_draw: bool) -> Self {
+        let style = ProgressStyle::with_template(template).expect("the template is valid");
+        let bar = ProgressBar::hidden().with_style(style);
+        let bar = if may_draw { DISPLAY.add(bar) } else { bar };
+        Self { bar, records: 0, logged_tenths: None }
+    }
+
+    pub fn add_records(&mut self, records: u64, bytes: u64) {
         self.records += records;
-        self.bytes += bytes;
-        let now = self.clock.monotonic();
-        if self.visible && now >= self.shown.unwrap_or_default() + EVERY {
-            self.shown = Some(now);
-            self.draw(now);
+        self.add_bytes(bytes);
+        if !self.bar.is_hidden() {
+            self.bar.set_message(counted(self.records, "record"));
         }
     }
 
-    /// Records so far.
+    pub fn add_bytes(&mut self, bytes: u64) {
+        self.bar.inc(bytes);
+        if let Some(line) = self.next_log_line() {
+            note(&line);
+        }
+    }
+
     pub fn records(&self) -> u64 {
         self.records
     }
 
-    /// Takes the line away again.
-    pub fn finish(&mut self) {
-        if self.shown.take().is_some() {
-            // A terminal that cannot be written to shows nothing; the work itself is not hurt.
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
+    /// Clears the progress line.
+    pub fn finish(&self) {
+        self.bar.finish_and_clear();
     }
 
-    fn draw(&self, now: Duration) {
-        let megabytes = self.bytes as f64 / 1e6;
-        let rate = megabytes / now.as_secs_f64().max(1e-3);
-        let records = counted(self.records, "record");
-        let line = format!("\r\x1b[K{records}, {megabytes:.0} MB, {rate:.0} MB/s");
-        let _ = io::stderr().write_all(line.as_bytes());
+    /// The line to log if the copy has completed another tenth.
+    fn next_log_line(&mut self) -> Option<String> {
+        let logged = self.logged_tenths.as_mut()?;
+        let (done, total) = (self.bar.position(), self.bar.length()?);
+        let tenths = done.saturating_mul(10).checked_div(total)?.min(10);
+        if tenths <= *logged {
+            return None;
+        }
+        *logged = tenths;
+        let [done, total] = [done, total.max(done)].map(|bytes| bytes as f64 / 1e6);
+        let rate = done / self.bar.elapsed().as_secs_f64().max(1e-3);
+        Some(format!("{}: {done:.1} of {total:.1} MB, {rate:.0} MB/s", self.bar.prefix()))
     }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
         self.finish();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copy_without_a_terminal_logs_each_tenth_once() {
+        let mut progress = Progress::new(COPY_TEMPLATE, false);
+        progress.bar.set_prefix("restored");
+        progress.bar.set_length(100_000_000);
+        progress.logged_tenths = Some(0);
+        let step = |_| {
+            progress.bar.inc(1_000_000);
+            progress.next_log_line()
+        };
+        let lines: Vec<String> = (0..120).filter_map(step).collect();
+        assert_eq!(lines.len(), 10);
+        assert!(lines[0].starts_with("restored: 10.0 of 100.0 MB, "), "{}", lines[0]);
     }
 }

@@ -4,7 +4,7 @@
 //! of the size of the buffer. One request is in flight at a time.
 
 mod parse;
-pub(super) mod partitioner;
+mod partitioner;
 mod sender;
 
 use std::io::{self, BufRead, BufReader, Write};

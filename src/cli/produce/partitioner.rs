@@ -22,7 +22,7 @@ fn murmur2(bytes: &[u8]) -> i32 {
 }
 
 /// The partition of a key among `count`, where the Java client would put it.
-pub(in crate::cli) fn partition_of(key: &[u8], count: usize) -> usize {
+pub(super) fn partition_of(key: &[u8], count: usize) -> usize {
     let positive = murmur2(key) & i32::MAX;
     positive.unsigned_abs() as usize % count.max(1)
 }

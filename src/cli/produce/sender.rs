@@ -59,7 +59,7 @@ impl<'a> Sender<'a> {
             next: SystemRandom.next_u64() as usize % partitions.len(),
             partitions,
             batch_bytes_max: limit.unwrap_or(usize::MAX).min(BATCH_BYTES_MAX),
-            progress: Progress::of_input(),
+            progress: Progress::for_input(),
             first_unwritten: None,
         })
     }
@@ -132,7 +132,7 @@ impl<'a> Sender<'a> {
             match result {
                 Ok(()) => {
                     queues[place].drain(..count);
-                    self.progress.add(count as u64, bytes as u64);
+                    self.progress.add_records(count as u64, bytes as u64);
                 }
                 Err(error) if count > 1 && is_too_large(&error) => {
                     self.batch_bytes_max = self.batch_bytes_max.min(bytes / 2);

@@ -38,7 +38,7 @@ pub struct ListArguments {
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     producer_id: Vec<i64>,
     /// Only those that have been open for longer, such as PT1M; with --state also those in that state that never were open
-    #[arg(long, value_name = "DURATION", value_parser = datetime::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = datetime::parse_duration)]
     longer_than: Option<Duration>,
     /// Only those whose whole transactional id this regular expression matches
     #[arg(long, value_name = "EXPRESSION")]

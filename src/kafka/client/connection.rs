@@ -10,9 +10,9 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 use super::ClientError;
+use crate::env::{Clock, Elapsed, SystemClock};
 use crate::kafka::ErrorCode;
 use crate::kafka::wire::Reader;
 
@@ -226,10 +226,10 @@ impl Link {
 
     async fn write(&mut self, frame: &[u8]) -> Result<(), ClientError> {
         let after = self.timeout;
-        let written = within(after, self.stream.write_all(frame)).await;
+        let written = timeout(after, self.stream.write_all(frame)).await;
         match written {
-            Some(written) => written.map_err(|source| self.broken(source)),
-            None => Err(ClientError::Timeout { address: self.address.clone(), after }),
+            Ok(written) => written.map_err(|source| self.broken(source)),
+            Err(_) => Err(ClientError::Timeout { address: self.address.clone(), after }),
         }
     }
 
@@ -253,8 +253,8 @@ fn bootstrap_addresses(list: &str) -> Vec<&str> {
     entries.map(|entry| entry.split_once("://").map_or(entry, |(_, address)| address)).collect()
 }
 
-async fn within<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
-    timeout(limit, future).await.ok()
+async fn timeout<F: Future>(limit: Duration, future: F) -> Result<F::Output, Elapsed> {
+    <dyn Clock>::timeout(&SystemClock::default(), limit, future).await
 }
 
 async fn read_frame(stream: &mut TcpStream) -> io::Result<Bytes> {

@@ -11,7 +11,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
 use super::admin::topic_name;
-use super::retry::{Patience, passes};
+use super::error::is_retriable;
+use super::retry::Patience;
 use super::{Client, ClientError};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
@@ -161,7 +162,9 @@ impl Client {
         let results = self.produce_request(topic, acks, batches).await?;
         let (mut outcomes, mut has_failed) = (Vec::with_capacity(batches.len()), false);
         for ((partition, batch), mut result) in batches.iter().zip(results) {
-            if !has_failed && result.as_ref().is_err_and(|error| error.code().is_some_and(passes)) {
+            if !has_failed
+                && result.as_ref().is_err_and(|error| error.code().is_some_and(is_retriable))
+            {
                 let to = ProduceTo { topic, partition: *partition, acks };
                 result = self.produce(to, batch.clone()).await;
                 has_failed = result.is_err();

@@ -80,7 +80,7 @@ impl ClientError {
                 true
             }
             Self::Broker { code, .. } => {
-                super::retry::passes(*code) || *code == ErrorCode::KafkaStorageError
+                is_retriable(*code) || *code == ErrorCode::KafkaStorageError
             }
             Self::Malformed { .. } | Self::Unsupported { .. } => false,
         }
@@ -107,4 +107,15 @@ impl ClientError {
             }),
         }
     }
+}
+
+/// Whether the error is temporary: a leader election or a coordinator load is in progress.
+pub(super) fn is_retriable(code: ErrorCode) -> bool {
+    const RETRIABLE: [ErrorCode; 4] = [
+        ErrorCode::LeaderNotAvailable,
+        ErrorCode::NotLeaderOrFollower,
+        ErrorCode::CoordinatorLoadInProgress,
+        ErrorCode::CoordinatorNotAvailable,
+    ];
+    RETRIABLE.contains(&code)
 }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::ClientError;
-use crate::kafka::ErrorCode;
+use super::error::{ClientError, is_retriable};
+use crate::env::{Clock, SystemClock};
 
 /// The first pause; each is twice as long as the one before.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -21,14 +21,14 @@ pub(super) struct Patience {
 impl Patience {
     /// Waits a while and returns true if trying again may help.
     pub(super) async fn allows(&mut self, error: &ClientError) -> bool {
-        error.code().is_some_and(passes) && self.has_more().await
+        error.code().is_some_and(is_retriable) && self.has_more().await
     }
 
     /// Waits a while and returns true unless it has been tried often enough.
     pub(super) async fn has_more(&mut self) -> bool {
         let Some(pause) = self.next_pause() else { return false };
         // The protocol has no way to be told, so a client asks again.
-        tokio::time::sleep(pause).await;
+        SystemClock::default().sleep(pause).await;
         true
     }
 
@@ -51,25 +51,15 @@ impl Default for Backoff {
 
 impl Backoff {
     pub(crate) async fn wait(&mut self) {
-        tokio::time::sleep(self.0).await;
+        SystemClock::default().sleep(self.0).await;
         self.0 = (self.0 * 2).min(Duration::from_secs(1));
     }
-}
-
-/// Codes of a state that ends by itself.
-pub(super) fn passes(code: ErrorCode) -> bool {
-    const PASSING: [ErrorCode; 4] = [
-        ErrorCode::LeaderNotAvailable,
-        ErrorCode::NotLeaderOrFollower,
-        ErrorCode::CoordinatorLoadInProgress,
-        ErrorCode::CoordinatorNotAvailable,
-    ];
-    PASSING.contains(&code)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kafka::ErrorCode;
 
     fn refusal(code: ErrorCode) -> ClientError {
         ClientError::Broker { what: "t-0".to_owned(), code, message: None }

@@ -19,17 +19,14 @@ use self::point::{ClockSetBack, End, EndFinder, Knowledge};
 use super::manifest::Manifest;
 use super::snapshot::{Role, role};
 use super::stored_log::StoredLog;
-pub(super) use super::stored_log::each_record;
-use crate::cli::datetime::written;
+use crate::cli::datetime::format_timestamp;
 use crate::env::{FileSystem, write_atomically};
-use crate::log::format::partition_metadata;
+use crate::log::topic_id_in;
 use crate::metadata::Image;
 use crate::metadata::journal::rewind::{self as journal, RewindError as JournalError};
 use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
 use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
 use crate::types::{Offset, Timestamp, TopicPartition};
-
-const PARTITION_METADATA: &str = "partition.metadata";
 
 /// Which point, and what may be missing there.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +74,7 @@ pub(super) fn rewind(
     point: Point,
 ) -> Result<Rewound, RewindError> {
     if point.at > manifest.taken {
-        let taken = written(manifest.taken);
+        let taken = format_timestamp(manifest.taken);
         return Err(RewindError::Refused(format!("the archive is as of {taken}, not later")));
     }
     let metadata = rewind_metadata(files, roots, manifest, point.at)?;
@@ -101,7 +98,7 @@ pub(super) fn rewind(
     if !missing.is_empty() && !point.incomplete {
         return Err(RewindError::Refused(format!(
             "the archive does not have all of {}:\n  {}\nUse an archive from before, or --incomplete to do without",
-            written(point.at),
+            format_timestamp(point.at),
             missing.join("\n  ")
         )));
     }
@@ -129,8 +126,8 @@ fn rewind_metadata(
         JournalError::Load(error) => RewindError::Refused(error.to_string()),
         JournalError::TooEarly { from } => RewindError::Refused(format!(
             "the archive covers {} to {}",
-            written(from),
-            written(manifest.taken)
+            format_timestamp(from),
+            format_timestamp(manifest.taken)
         )),
         JournalError::ClockSetBack { before, after } => set_back(before, after),
         JournalError::Io { path, source } => RewindError::Io { path, source },
@@ -140,8 +137,8 @@ fn rewind_metadata(
 fn set_back(before: Timestamp, after: Timestamp) -> RewindError {
     RewindError::Refused(format!(
         "the clock of the node was set back from {} to {}: choose a point before or after both",
-        written(before),
-        written(after)
+        format_timestamp(before),
+        format_timestamp(after)
     ))
 }
 
@@ -154,7 +151,7 @@ fn deleted(metadata: &journal::Rewound) -> Vec<String> {
             Some(time) => format!(
                 "topic {} was deleted at {}, and its records with it",
                 topic.name,
-                written(*time)
+                format_timestamp(*time)
             ),
             None => format!("topic {} was deleted, and its records with it", topic.name),
         })
@@ -313,8 +310,7 @@ fn was_there(
     image: &Image,
 ) -> io::Result<bool> {
     let Some(topic) = image.topic(name.topic.as_str()) else { return Ok(false) };
-    let bytes = files.read(&directory.join(PARTITION_METADATA))?;
-    let id = bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok());
+    let id = topic_id_in(files, directory)?;
     Ok(topic.partition(name.partition).is_some() && id.is_none_or(|id| id == topic.id))
 }
 

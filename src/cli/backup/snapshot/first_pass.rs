@@ -5,6 +5,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use super::pinned_log::is_gone;
 use super::{AttemptError, PinnedLog, segment_base};
 use crate::cli::backup::BackupError;
 use crate::cli::backup::log_dirs::Roots;
@@ -86,11 +87,6 @@ impl SurveyedLog {
             }
         })
     }
-}
-
-/// True if the error says that there is no such directory.
-pub(super) fn is_gone(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
 /// Log directory and name of every partition directory, symbolic links included.

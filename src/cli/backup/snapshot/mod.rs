@@ -178,7 +178,7 @@ impl<'a> Finder<'a> {
             logs.extend(PinnedLog::open(files, (*root, &path), pins, 0)?);
         }
         let pinned: HashSet<_> = logs.iter().map(|log| (log.root, log.name.clone())).collect();
-        let mut names = self::first_pass::partitions(files, self.roots)?;
+        let mut names = first_pass::partitions(files, self.roots)?;
         names.retain(|name| !pinned.contains(name));
         names.sort_by_cached_key(|(_, name)| role(name) == Role::Transactions);
         let needed = |name: &str| match self.compacted.contains(name) {

@@ -10,7 +10,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::first_pass::is_gone;
 use super::{AttemptError, Role, role};
 use crate::cli::dump::scan::{Step, Walk};
 use crate::env::{File, FileSystem, PinnedFile, Pins};
@@ -250,4 +249,9 @@ fn base_of(name: &str, suffix: &str) -> Option<Offset> {
     let stem = name.strip_suffix(suffix)?;
     let is_offset = stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit());
     stem.parse().ok().filter(|_| is_offset).map(Offset::new)
+}
+
+/// Whether the error means that the directory does not exist.
+pub(super) fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

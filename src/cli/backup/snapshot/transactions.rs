@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::tail::{OpenTransaction, Position, Tail};
 use super::{AttemptError, PinnedLog, Role};
-use crate::cli::backup::rewind::each_record;
+use crate::cli::backup::stored_log::each_record;
 use crate::coordinator::transactions::{self, Transaction, TransactionState};
 use crate::storage::DirectoryName;
 use crate::types::{ProducerId, TopicPartition, TransactionVersion};

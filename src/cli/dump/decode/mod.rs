@@ -10,8 +10,6 @@ mod plain;
 mod schema;
 mod transactions;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
@@ -81,11 +79,6 @@ pub(super) fn record(
 /// A record of a control batch: its type, and what it says.
 pub(super) fn control(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<(&'static str, Value)> {
     metadata::decode_control(key?, value?)
-}
-
-/// As Kafka's tools show bytes.
-pub(super) fn base64(bytes: &[u8]) -> String {
-    STANDARD.encode(bytes)
 }
 
 /// A type of record of a coordinator.

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Number, Value};
 
-use super::base64;
+use crate::cli::dump::entry::base64;
 use crate::coordinator::transactions::TransactionState;
 use crate::metadata::records::wire::{Reader, TagUse, WireError};
 

@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cli::backup::stored_log::Place;
 use crate::config::TimestampType;
 use crate::log::scan::StoredBatch;
 use crate::metadata::journal::rewind::CLOCK_TOLERANCE_MS;
@@ -20,15 +21,6 @@ use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 #[cfg(test)]
 mod tests;
-
-/// Where a batch ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli::backup) struct Place {
-    /// Of the log's segments.
-    pub segment: usize,
-    /// In its file.
-    pub position: u64,
-}
 
 /// What is known of one log beside what is in it.
 #[derive(Debug)]
