@@ -3,8 +3,8 @@
 //! An `i16` version, an array of topics with an `i16` name length and an array of `i32` partitions, then user data. The bytes come
 //! from whatever member led the group: nothing in them is believed without a check.
 
-use crate::kafka::wire::{Malformed, Reader};
 use crate::types::PartitionIndex;
+use crate::types::wire::{Malformed, Reader};
 
 /// Bytes of the shortest topic: an empty name and no partitions.
 const TOPIC_LEN_MIN: usize = 6;

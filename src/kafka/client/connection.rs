@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use super::ClientError;
 use crate::env::{Clock, Elapsed, SystemClock};
 use crate::kafka::ErrorCode;
-use crate::kafka::wire::Reader;
+use crate::types::wire::Reader;
 
 /// How long to wait for an answer unless told otherwise.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

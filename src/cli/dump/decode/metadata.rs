@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Decoded;
 use super::schema::{self, Field, Kind, Secrets, field};
 use crate::metadata::records::Versioned;
-use crate::metadata::records::wire::{Reader, WireError};
+use crate::types::wire::{StructReader, WireError};
 
 /// Number, name and fields of each type.
 const TYPES: &[(u32, &str, &[Field])] = &[
@@ -228,7 +228,7 @@ pub(super) fn decode(value: Option<&[u8]>, secrets: Secrets) -> Decoded {
 }
 
 fn read(value: &[u8], secrets: Secrets) -> Result<Option<Value>, WireError> {
-    let mut r = Reader::new(value);
+    let mut r = StructReader::new(value);
     let (_frame, number, version) =
         (r.unsigned_varint()?, r.unsigned_varint()?, r.unsigned_varint()?);
     let Some((_, name, fields)) = TYPES.iter().find(|(known, ..)| *known == number) else {
@@ -240,12 +240,12 @@ fn read(value: &[u8], secrets: Secrets) -> Result<Option<Value>, WireError> {
 }
 
 pub(super) fn decode_control(key: &[u8], value: &[u8]) -> Option<(&'static str, Value)> {
-    let mut key = Reader::inflexible(key);
+    let mut key = StructReader::inflexible(key);
     key.i16().ok()?;
     let number = key.i16().ok()?;
     let (_, name, fields) = CONTROL_TYPES.iter().find(|(known, ..)| *known == number)?;
     let is_marker = number <= LAST_MARKER;
-    let mut r = if is_marker { Reader::inflexible(value) } else { Reader::new(value) };
+    let mut r = if is_marker { StructReader::inflexible(value) } else { StructReader::new(value) };
     let version = r.i16().ok()?;
     let mut shown = schema::read(fields, version, &mut r, Secrets::Hidden).ok()?;
     if let Value::Object(shown) = &mut shown {

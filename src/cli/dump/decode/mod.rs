@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 pub(super) use self::plain::Plain;
 use self::schema::{Field, Secrets};
-use crate::metadata::records::wire::{Reader, WireError};
 use crate::storage::DirectoryName;
+use crate::types::wire::{StructReader, WireError};
 
 /// What the records of a log are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -97,20 +97,21 @@ fn coordinator_record(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<Option<(Value, Value)>, WireError> {
-    let mut reader = Reader::inflexible(key);
+    let mut reader = StructReader::inflexible(key);
     let number = reader.i16()?;
     let Some(kind) = types.iter().find(|kind| kind.number == number) else { return Ok(None) };
     let fields = schema::read(kind.key, 0, &mut reader, Secrets::Hidden)?;
     let key = json!({ "type": number.to_string(), "data": fields });
     let Some(value) = value else { return Ok(Some((key, Value::Null))) };
-    let version = Reader::new(value).i16()?;
+    let version = StructReader::new(value).i16()?;
     if !(0..=kind.newest).contains(&version) {
         return Ok(None);
     }
     // The version was just read.
     let body = &value[size_of::<i16>()..];
     let is_flexible = version >= kind.first_flexible;
-    let mut reader = if is_flexible { Reader::new(body) } else { Reader::inflexible(body) };
+    let mut reader =
+        if is_flexible { StructReader::new(body) } else { StructReader::inflexible(body) };
     let fields = schema::read(kind.value, version, &mut reader, Secrets::Hidden)?;
     Ok(Some((key, json!({ "version": version.to_string(), "data": fields }))))
 }

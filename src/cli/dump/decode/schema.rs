@@ -4,7 +4,7 @@ use serde_json::{Map, Number, Value};
 
 use crate::cli::dump::entry::base64;
 use crate::coordinator::transactions::TransactionState;
-use crate::metadata::records::wire::{Reader, TagUse, WireError};
+use crate::types::wire::{StructReader, TagUse, WireError};
 
 /// Whether fields of the kind [`Kind::Secret`] are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Field {
 pub(super) fn read(
     fields: &'static [Field],
     version: i16,
-    r: &mut Reader<'_>,
+    r: &mut StructReader<'_>,
     secrets: Secrets,
 ) -> Result<Value, WireError> {
     let mut shown = Map::new();
@@ -101,7 +101,7 @@ pub(super) fn read(
 fn value(
     kind: &'static Kind,
     version: i16,
-    r: &mut Reader<'_>,
+    r: &mut StructReader<'_>,
     secrets: Secrets,
 ) -> Result<Value, WireError> {
     Ok(match kind {
@@ -149,7 +149,7 @@ fn state(id: i8) -> Value {
 
 /// Bytes that a client made up are shown as they are.
 fn message(fields: &'static [Field], bytes: &[u8], secrets: Secrets) -> Value {
-    let mut r = Reader::inflexible(bytes);
+    let mut r = StructReader::inflexible(bytes);
     let whole = r.i16().and_then(|version| read(fields, version.max(0), &mut r, secrets));
     whole.unwrap_or_else(|_| base64(bytes).into())
 }
