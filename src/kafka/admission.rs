@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::api_table::{Api, Body};
 use super::guard::{self, Field, Footprint, Weights};
 use super::handler::{Disconnect, Outcome, Request, Response};
-use super::offload;
+use super::responses::offload;
 use super::wire::Malformed;
 use crate::broker::{AnswerPermit, off_thread};
 use crate::env::{ByteBudget, BytePermit};

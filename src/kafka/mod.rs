@@ -7,25 +7,16 @@
 mod admission;
 pub mod api_page;
 pub mod api_table;
-mod append_errors;
-mod blocking;
+pub mod apis;
 pub mod client;
 pub mod codec;
-mod coordinators;
 pub mod errors;
-mod groups;
 pub mod guard;
 mod handler;
-pub mod handlers;
-mod listing;
-mod long_list;
 pub mod network;
-mod offload;
-mod oversized;
-mod read_errors;
-mod repeats;
-mod transactions;
+mod responses;
 pub mod wire;
 
+pub use self::apis as handlers;
 pub use errors::ErrorCode;
 pub use handler::{Disconnect, Effect, Outcome, Peer, Pending, Request, Response, ResponsePart};

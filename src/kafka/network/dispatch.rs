@@ -10,8 +10,8 @@ use crate::broker::Broker;
 use crate::env::{ByteBudget, Pool};
 use crate::kafka::admission::{self, Admitted};
 use crate::kafka::api_table::{API_VERSIONS, Api};
+use crate::kafka::apis::api_versions;
 use crate::kafka::handler::{Disconnect, Outcome, Peer, Request};
-use crate::kafka::handlers::api_versions;
 use crate::kafka::wire::Malformed;
 
 /// The table of APIs.

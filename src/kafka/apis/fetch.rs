@@ -1,0 +1,335 @@
+//! Fetch (1), versions 4-18. KIP-74, KIP-98, KIP-227, KIP-320, KIP-392, KIP-482, KIP-516, KIP-595, KIP-903, KIP-951,
+//! KIP-1166.
+//!
+//! There is one replica: no preferred one is ever named, and a request that claims to come from another is told that there is
+//! no such replica. A partition that is named twice is answered once, for the last position named.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::FetchPartition as AskedPartition;
+
+use super::shared::{duplicates as repeats, read_errors};
+use crate::broker::fetch_sessions::{
+    Conditions, SessionAsk, SessionError, SessionPartition, SessionRequest, SessionTopic,
+};
+use crate::broker::{
+    AnswerPermit, Broker, Fetch, FetchError, Fetched, Lookup, Reader, SessionFetched,
+};
+use crate::env::Pool;
+use crate::kafka::codec::fetch::{
+    FetchHead, FetchPartition as Answered, FetchResponse, LeaderEndpoint,
+};
+use crate::kafka::codec::{LeaderIdAndEpoch, TopicKey};
+use crate::kafka::responses::offload;
+use crate::kafka::{ErrorCode, Outcome, Peer, Request, Response, codec};
+use crate::log::Isolation;
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+
+/// First version with sessions.
+const SESSIONS_FROM: i16 = 7;
+/// First version that names topics by id.
+const TOPIC_IDS_FROM: i16 = 13;
+/// First version that knows KAFKA_STORAGE_ERROR.
+const STORAGE_ERROR_FROM: i16 = 6;
+
+/// First version that is told the leader where the client asked another or in an older epoch (KIP-951).
+const LEADER_FROM: i16 = 16;
+
+/// Partitions of a session that are read on an async thread.
+const PARTITIONS_INLINE_MAX: usize = 2_048;
+
+/// A response with more bytes than this beside its records is counted until it is sent.
+const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
+
+/// Answers a Fetch request.
+pub fn handle(request: Request) -> Outcome {
+    let body = match codec::fetch::request(&request) {
+        Ok(body) => body,
+        Err(disconnect) => return Outcome::Close(disconnect),
+    };
+    let Request { version, broker, peer, .. } = request;
+    let now = broker.env.clock.monotonic();
+    let asked = session_request(&body, version);
+    let session = match broker.fetch_sessions.begin_under(asked, conditions(&broker, &body), now) {
+        Ok(session) => session,
+        Err(error) => return Outcome::Ready(refused(version, error)),
+    };
+    let is_unknown = |(partition, _): &(SessionPartition, SessionAsk)| {
+        matches!(find(&broker, partition), Lookup::Unknown)
+    };
+    let isolation = match codec::isolation(body.isolation_level) {
+        Some(isolation) => isolation,
+        // Kafka fails at it where it comes to reading.
+        None if session.partitions.iter().all(is_unknown) => Isolation::ReadUncommitted,
+        None => return Outcome::Ready(without_isolation(version, &body)),
+    };
+    let limits = limits(&broker, &body, isolation);
+    let is_large = session.partitions.len() > PARTITIONS_INLINE_MAX;
+    let reply = Reply { version, reader: limits.reader, broker, peer };
+    let read = move || {
+        let step = reply.broker.fetch_in_session(session, limits);
+        Outcome::of_step(step, move |fetched| Ok(reply.response(fetched)))
+    };
+    if is_large { Outcome::Serial(Box::pin(offload::handle(read))) } else { read() }
+}
+
+fn conditions(broker: &Broker, body: &FetchRequest) -> Conditions {
+    let directories = broker.partitions.directories().iter();
+    Conditions {
+        isolation: codec::isolation(body.isolation_level),
+        reader: Some(reader(body)),
+        offline_directories: directories.filter(|directory| directory.is_offline()).count(),
+    }
+}
+
+fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
+    let mut asked = Vec::new();
+    for topic in &body.topics {
+        let key = session_topic(version, &topic.topic, topic.topic_id.into_bytes());
+        asked.extend(topic.partitions.iter().map(|partition| {
+            let index = PartitionIndex::new(partition.partition);
+            let key = SessionPartition { topic: key.clone(), partition: index };
+            (key, session_ask(partition))
+        }));
+    }
+    repeats::merge(&mut asked, |(partition, _)| partition.clone(), |first, later| *first = later);
+    let mut forgotten = Vec::new();
+    for topic in &body.forgotten_topics_data {
+        let key = session_topic(version, &topic.topic, topic.topic_id.into_bytes());
+        forgotten.extend(topic.partitions.iter().map(|&partition| SessionPartition {
+            topic: key.clone(),
+            partition: PartitionIndex::new(partition),
+        }));
+    }
+    let sessions = version >= SESSIONS_FROM;
+    SessionRequest {
+        session_id: if sessions { body.session_id } else { 0 },
+        epoch: if sessions { body.session_epoch } else { -1 },
+        uses_topic_ids: version >= TOPIC_IDS_FROM,
+        asked,
+        forgotten,
+    }
+}
+
+fn session_topic(version: i16, name: &str, id: [u8; 16]) -> SessionTopic {
+    if version >= TOPIC_IDS_FROM {
+        SessionTopic::Id(TopicId::from_bytes(id))
+    } else {
+        SessionTopic::Name(name.into())
+    }
+}
+
+fn session_ask(partition: &AskedPartition) -> SessionAsk {
+    SessionAsk {
+        offset: Offset::new(partition.fetch_offset),
+        current_leader_epoch: epoch(partition.current_leader_epoch),
+        last_fetched_epoch: epoch(partition.last_fetched_epoch),
+        bytes_max: partition.partition_max_bytes,
+    }
+}
+
+/// Every negative one is none.
+fn epoch(told: i32) -> LeaderEpoch {
+    LeaderEpoch::new(told.max(LeaderEpoch::NONE.get()))
+}
+
+/// Kafka's answer where it fails: every partition as long as topics go by name, else none.
+fn without_isolation(version: i16, body: &FetchRequest) -> Response {
+    let error = ErrorCode::UnknownServerError;
+    let head = FetchHead { throttle_ms: 0, error, session_id: body.session_id };
+    if version >= TOPIC_IDS_FROM {
+        return FetchResponse::new(version, head, 0, 0).finish();
+    }
+    let partitions = body.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let mut response = FetchResponse::new(version, head, body.topics.len(), partitions);
+    for topic in &body.topics {
+        response.topic(TopicKey::Name(&topic.topic), topic.partitions.len());
+        for asked in &topic.partitions {
+            let failed = Answered::failed(PartitionIndex::new(asked.partition), error);
+            response.partition(&Answered { aborted: Some(&[]), ..failed }, Default::default());
+        }
+    }
+    response.finish()
+}
+
+/// The fetch without its partitions, which the session decides.
+fn limits(broker: &Broker, body: &FetchRequest, isolation: Isolation) -> Fetch {
+    let bytes_max = bytes(body.max_bytes.min(broker.settings.fetch_max_bytes));
+    Fetch {
+        wait: Duration::from_millis(u64::try_from(body.max_wait_ms).unwrap_or(0)),
+        bytes_min: bytes(body.min_bytes).min(bytes_max),
+        bytes_max,
+        reader: reader(body),
+        isolation,
+        partitions: Vec::new(),
+    }
+}
+
+/// Every negative id is a consumer's.
+fn reader(body: &FetchRequest) -> Reader {
+    if body.replica_id.0 >= 0 || body.replica_state.replica_id.0 >= 0 {
+        Reader::Replica
+    } else {
+        Reader::Consumer
+    }
+}
+
+/// Negative sizes count as none.
+fn bytes(size: i32) -> usize {
+    usize::try_from(size).unwrap_or(0)
+}
+
+fn find(broker: &Broker, partition: &SessionPartition) -> Lookup {
+    match &partition.topic {
+        SessionTopic::Name(name) => broker.find_by_name(name, partition.partition),
+        SessionTopic::Id(id) => broker.find_by_id(*id, partition.partition),
+    }
+}
+
+fn refused(version: i16, error: SessionError) -> Response {
+    let error = match error {
+        SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
+        SessionError::WrongEpoch => ErrorCode::InvalidFetchSessionEpoch,
+        SessionError::TopicIds => ErrorCode::FetchSessionTopicIdError,
+    };
+    let head = FetchHead { throttle_ms: 0, error, session_id: 0 };
+    FetchResponse::new(version, head, 0, 0).finish()
+}
+
+/// What turns results into a response.
+struct Reply {
+    version: i16,
+    reader: Reader,
+    broker: Arc<Broker>,
+    peer: Arc<Peer>,
+}
+
+impl Reply {
+    fn response(&self, fetched: Result<SessionFetched, SessionError>) -> Response {
+        let response = match fetched {
+            Ok(fetched) => self.encode(fetched.session_id, fetched.partitions),
+            Err(error) => return refused(self.version, error),
+        };
+        if response.uncovered_len() <= UNCOUNTED_BYTES_MAX {
+            return response;
+        }
+        // A short request in a large session has no permit of its own that could cover this.
+        let permit = self.broker.budget.pool(Pool::DecodedRequests).empty_permit();
+        response.covered_by(AnswerPermit::of(permit))
+    }
+
+    fn encode(
+        &self,
+        session_id: i32,
+        sent: Vec<(SessionPartition, Result<Fetched, FetchError>)>,
+    ) -> Response {
+        let runs = runs(&sent);
+        let head = FetchHead { throttle_ms: 0, error: ErrorCode::None, session_id };
+        let mut response = FetchResponse::new(self.version, head, runs.len(), sent.len());
+        let (mut sent, mut names_leader) = (sent.into_iter(), false);
+        for run in runs {
+            for (place, (partition, result)) in sent.by_ref().take(run).enumerate() {
+                if place == 0 {
+                    response.topic(topic_key(&partition.topic), run);
+                }
+                match result {
+                    Ok(fetched) => answer(&mut response, &partition, fetched),
+                    Err(error) => {
+                        let leader = self.leader(&partition, error);
+                        names_leader |= leader.is_some();
+                        self.refuse(&mut response, &partition, error, leader);
+                    }
+                }
+            }
+        }
+        // Brokers know where they are.
+        let wants_endpoint = names_leader && self.reader == Reader::Consumer;
+        response.finish_naming(wants_endpoint.then(|| self.endpoint()))
+    }
+
+    fn refuse(
+        &self,
+        response: &mut FetchResponse,
+        partition: &SessionPartition,
+        error: FetchError,
+        current_leader: Option<LeaderIdAndEpoch>,
+    ) {
+        let code = self.code(error, partition);
+        // As Kafka has it: null where a read failed, nothing aborted where there is nothing to read.
+        let aborted = (error == FetchError::UnknownPartition).then_some(&[][..]);
+        let failed = Answered::failed(partition.partition, code);
+        response.partition(&Answered { aborted, current_leader, ..failed }, Default::default());
+    }
+
+    /// Told to those who took another for the leader, or this one in an older epoch.
+    fn leader(&self, partition: &SessionPartition, error: FetchError) -> Option<LeaderIdAndEpoch> {
+        let is_told = matches!(error, FetchError::UnknownReplica | FetchError::FencedLeaderEpoch);
+        if self.version < LEADER_FROM || !is_told {
+            return None;
+        }
+        let image = self.broker.metadata.image();
+        let topic = match &partition.topic {
+            SessionTopic::Name(name) => image.topic(name),
+            SessionTopic::Id(id) => image.topic_by_id(*id),
+        };
+        let epoch = topic?.partition(partition.partition)?.leader_epoch;
+        Some(LeaderIdAndEpoch { id: self.broker.settings.node_id, epoch })
+    }
+
+    fn endpoint(&self) -> LeaderEndpoint<'_> {
+        let endpoint = self.broker.endpoint(self.peer.listener);
+        LeaderEndpoint {
+            id: self.broker.settings.node_id,
+            host: endpoint.host,
+            port: i32::from(endpoint.port),
+            rack: self.broker.settings.broker_rack.as_deref(),
+        }
+    }
+
+    fn code(&self, error: FetchError, partition: &SessionPartition) -> ErrorCode {
+        let is_corrupt = || match find(&self.broker, partition) {
+            Lookup::Open(open) => open.read_failed_on_corruption(),
+            Lookup::Closed(_) | Lookup::Unknown => false,
+        };
+        match (error, &partition.topic) {
+            // As Kafka does. Clients report it, whereas they retry a storage error silently.
+            (FetchError::Storage, _) if is_corrupt() => ErrorCode::CorruptMessage,
+            (FetchError::Storage, _) if self.version < STORAGE_ERROR_FROM => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            (FetchError::UnknownPartition, SessionTopic::Id(id))
+                if self.broker.metadata.image().topic_by_id(*id).is_none() =>
+            {
+                ErrorCode::UnknownTopicId
+            }
+            _ => read_errors::code(error),
+        }
+    }
+}
+
+fn answer(response: &mut FetchResponse, partition: &SessionPartition, fetched: Fetched) {
+    let diverging = fetched.diverging.map(|epoch_end| (epoch_end.epoch, epoch_end.end));
+    let answered = Answered {
+        high_watermark: fetched.high_watermark,
+        last_stable_offset: fetched.last_stable_offset,
+        log_start: fetched.log_start,
+        aborted: fetched.aborted.as_deref(),
+        diverging_epoch: diverging,
+        ..Answered::failed(partition.partition, ErrorCode::None)
+    };
+    response.partition(&answered, fetched.records);
+}
+
+/// Lengths of the runs of partitions that share a topic, as the response groups them.
+fn runs<T>(sent: &[(SessionPartition, T)]) -> Vec<usize> {
+    sent.chunk_by(|(a, _), (b, _)| a.topic == b.topic).map(<[_]>::len).collect()
+}
+
+fn topic_key(topic: &SessionTopic) -> TopicKey<'_> {
+    match topic {
+        SessionTopic::Name(name) => TopicKey::Name(name),
+        SessionTopic::Id(id) => TopicKey::Id(*id),
+    }
+}

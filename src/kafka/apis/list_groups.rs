@@ -1,0 +1,43 @@
+//! ListGroups (16), versions 0-5. KIP-482, KIP-518, KIP-848.
+
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+
+use crate::coordinator::groups::{GroupFilter, GroupSummary, Groups};
+use crate::coordinator::runtime::ShardView;
+use crate::kafka::responses::listing;
+use crate::kafka::responses::listing::Listing;
+use crate::kafka::{ErrorCode, Outcome, Request, codec};
+
+/// Answers a ListGroups request.
+pub fn handle(request: Request) -> Outcome {
+    let body: ListGroupsRequest = match codec::decode(&request) {
+        Ok(body) => body,
+        Err(disconnect) => return Outcome::Close(disconnect),
+    };
+    let filter = GroupFilter::new(&body.states_filter, &body.types_filter);
+    Outcome::Serial(Box::pin(listing::respond(request.broker, request.version, filter)))
+}
+
+impl Listing for GroupFilter {
+    type Machine = Groups;
+    type Row = ListedGroup;
+    type Message = ListGroupsResponse;
+
+    const API: &'static str = "ListGroups";
+    const FLEXIBLE_FROM: i16 = 3;
+
+    fn rows(
+        &self,
+        shard: &ShardView<'_, Groups>,
+        emit: impl FnMut(ListedGroup),
+    ) -> Result<(), ErrorCode> {
+        let wanted = shard.machine.summaries(shard.hard).filter(|group| self.matches(group));
+        wanted.map(GroupSummary::listed).for_each(emit);
+        Ok(())
+    }
+
+    fn empty(&self, error: Option<ErrorCode>) -> ListGroupsResponse {
+        ListGroupsResponse::default().with_error_code(error.map_or(0, ErrorCode::number))
+    }
+}

@@ -1,0 +1,97 @@
+//! ListTransactions (66), versions 0-2. KIP-664, KIP-994, KIP-1152.
+//!
+//! A pattern that exceeds the limits of `coordinator::pattern` is INVALID_REGULAR_EXPRESSION.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use kafka_protocol::messages::list_transactions_response::TransactionState as ListedTransaction;
+use kafka_protocol::messages::{
+    ListTransactionsRequest, ListTransactionsResponse, ProducerId as WireProducerId,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::shared::transactions::{state_name, state_of};
+use crate::broker::off_thread;
+use crate::coordinator::pattern::Pattern;
+use crate::coordinator::runtime::ShardView;
+use crate::coordinator::transactions::{ListFilter, Transactions, for_each_listed};
+use crate::kafka::responses::listing;
+use crate::kafka::responses::listing::Listing;
+use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::types::ProducerId;
+
+/// Answers a ListTransactions request.
+pub fn handle(request: Request) -> Outcome {
+    let body: ListTransactionsRequest = match codec::decode(&request) {
+        Ok(body) => body,
+        Err(disconnect) => return Outcome::Close(disconnect),
+    };
+    let Request { broker, version, .. } = request;
+    Outcome::Serial(Box::pin(async move {
+        match off_thread(move || Query::of(&body)).await {
+            // An empty filter would ask for all.
+            Ok(query) if !query.unknown_states.is_empty() && query.filter.states.is_empty() => {
+                codec::reply(&query.empty(None), version)
+            }
+            Ok(query) => listing::respond(broker, version, query).await,
+            Err(code) => codec::reply(&failed(code), version),
+        }
+    }))
+}
+
+struct Query {
+    filter: ListFilter,
+    unknown_states: Vec<StrBytes>,
+}
+
+impl Query {
+    /// Compiles the pattern, so it runs on the blocking pool.
+    fn of(body: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
+        let pattern = body.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
+        let pattern = pattern.map(Pattern::of_any_names).transpose();
+        let mut seen = HashSet::new();
+        let names: Vec<_> = body.state_filters.iter().filter(|name| seen.insert(*name)).collect();
+        let filter = ListFilter {
+            states: names.iter().filter_map(|name| state_of(name)).collect(),
+            producers: body.producer_id_filters.iter().map(|id| ProducerId::new(id.0)).collect(),
+            longer_than: u64::try_from(body.duration_filter).ok().map(Duration::from_millis),
+            pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
+        };
+        let unknown = names.into_iter().filter(|name| state_of(name).is_none());
+        Ok(Self { filter, unknown_states: unknown.cloned().collect() })
+    }
+}
+
+impl Listing for Query {
+    type Machine = Transactions;
+    type Row = ListedTransaction;
+    type Message = ListTransactionsResponse;
+
+    const API: &'static str = "ListTransactions";
+    const FLEXIBLE_FROM: i16 = 0;
+
+    fn rows(
+        &self,
+        shard: &ShardView<'_, Transactions>,
+        mut emit: impl FnMut(ListedTransaction),
+    ) -> Result<(), ErrorCode> {
+        let listed = for_each_listed(shard.hard, &self.filter, shard.now.wall, |id, known| {
+            let row = ListedTransaction::default()
+                .with_transactional_id(codec::text(id).into())
+                .with_producer_id(WireProducerId(known.producer.id.get()))
+                .with_transaction_state(codec::text(state_name(known.state)));
+            emit(row);
+        });
+        listed.map_err(|_| ErrorCode::InvalidRegularExpression)
+    }
+
+    fn empty(&self, error: Option<ErrorCode>) -> ListTransactionsResponse {
+        let listed = ListTransactionsResponse::default();
+        error.map_or_else(|| listed.with_unknown_state_filters(self.unknown_states.clone()), failed)
+    }
+}
+
+fn failed(code: ErrorCode) -> ListTransactionsResponse {
+    ListTransactionsResponse::default().with_error_code(code.number())
+}

@@ -1,0 +1,44 @@
+//! What a request names twice is answered once, in the place where it is named first.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::Hash;
+
+/// Keeps the first of the items with the same key.
+pub(crate) fn remove<T, K: Eq + Hash>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    if items.len() > 1 {
+        let mut seen = HashSet::new();
+        items.retain(|item| seen.insert(key(item)));
+    }
+}
+
+/// Joins the items with the same key: `join` adds a later one to the first.
+pub(crate) fn merge<T, K: Eq + Hash>(
+    items: &mut Vec<T>,
+    key: impl Fn(&T) -> K,
+    mut join: impl FnMut(&mut T, T),
+) {
+    if items.len() < 2 {
+        return;
+    }
+    let mut places = HashMap::new();
+    for item in std::mem::take(items) {
+        let place = *places.entry(key(&item)).or_insert(items.len());
+        match items.get_mut(place) {
+            Some(first) => join(first, item),
+            None => items.push(item),
+        }
+    }
+}
+
+/// Leaves each topic once, with each of its partitions once: the last entry for it counts.
+pub(crate) fn merge_topics<T, P, K: Eq + Hash, Q: Eq + Hash>(
+    topics: &mut Vec<T>,
+    topic_key: impl Fn(&T) -> K,
+    partitions: impl Fn(&mut T) -> &mut Vec<P>,
+    partition_key: impl Fn(&P) -> Q,
+) {
+    merge(topics, topic_key, |first, mut later| partitions(first).append(partitions(&mut later)));
+    for topic in topics {
+        merge(partitions(topic), &partition_key, |first, later| *first = later);
+    }
+}

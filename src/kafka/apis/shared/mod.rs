@@ -1,0 +1,9 @@
+//! Code that several handlers share: error code mappings, deduplication and coordinator calls.
+
+pub(super) mod append_errors;
+pub(super) mod config_changes;
+pub(super) mod duplicates;
+pub(super) mod groups;
+pub(super) mod read_errors;
+pub(super) mod requested_topics;
+pub(super) mod transactions;

@@ -1,0 +1,199 @@
+//! Responses that are one list with an entry for each group or transaction of the request.
+//!
+//! Memory is taken before any coordinator is asked. Coordinators are asked a few entries ahead, and
+//! each reply is encoded and dropped as it comes, so the response exists once, in its encoded form.
+//! From the entry on that would make it too large, entries get [`oversized::CODE`].
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::{BufMut, BytesMut};
+use kafka_protocol::protocol::Encodable;
+
+use super::{coordinators, oversized};
+use crate::broker::{AnswerPermit, BoxFuture, Broker};
+use crate::kafka::codec::lift::Element;
+use crate::kafka::handler::{Disconnect, Outcome, Response, ResponsePart};
+use crate::kafka::wire::Writer;
+
+/// A row of an entry (a partition) in a coordinator's reply, and encoded.
+pub(crate) const ROW_BYTES: usize = 128;
+const ENCODED_ROW_BYTES: usize = 24;
+
+/// An encoded entry without rows and state.
+const ENCODED_ENTRY_BYTES: usize = 64;
+
+/// Most entries whose replies are outstanding.
+const WINDOW_ENTRIES_MAX: usize = 64;
+
+/// Outstanding replies may take one byte in so many of the pool of responses, but for a single one.
+const WINDOW_SHARE: usize = 4;
+
+/// The response is kept in pieces of about this size, so that no buffer is copied as it grows.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// An upper bound of the reply to one entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EntrySize {
+    /// The coordinator's state that it may show.
+    pub(crate) state_bytes: usize,
+    /// Rows that it has whatever the state is.
+    pub(crate) rows: usize,
+}
+
+impl EntrySize {
+    pub(crate) fn reply_bytes(self) -> usize {
+        self.state_bytes + self.rows * ROW_BYTES
+    }
+}
+
+/// One API's way from an entry of the request to an entry of the response.
+pub(crate) trait Entries: Send + 'static {
+    /// For the log.
+    const API: &'static str;
+    /// First version with compact lengths and tags.
+    const FLEXIBLE_FROM: i16;
+    type Asked: Send + 'static;
+    type Entry: Encodable + Send + 'static;
+
+    fn size(&self, broker: &Broker, asked: &Self::Asked) -> EntrySize;
+    /// The command is in its coordinator's queue when this returns.
+    fn ask(&self, broker: &Arc<Broker>, asked: &Self::Asked) -> BoxFuture<Self::Entry>;
+    /// The entry with [`oversized::CODE`].
+    fn refuse(&self, asked: Self::Asked) -> Self::Entry;
+}
+
+/// The outcome of a request for `asked`, which has no repeats.
+pub(crate) fn respond<E: Entries>(
+    broker: &Arc<Broker>,
+    version: i16,
+    entries: E,
+    asked: Vec<E::Asked>,
+) -> Outcome {
+    let sized = |asked| (entries.size(broker, &asked), asked);
+    let unasked: VecDeque<_> = asked.into_iter().map(sized).collect();
+    let window_bytes_max = broker.answer_memory.limit_bytes() / WINDOW_SHARE;
+    let bytes = memory_bytes(broker, unasked.iter().map(|(size, _)| *size), window_bytes_max);
+    let mut list = List {
+        broker: Arc::clone(broker),
+        version,
+        entries,
+        unasked,
+        window: VecDeque::new(),
+        window_bytes_max,
+    };
+    coordinators::with_memory(broker, bytes, move |memory| {
+        list.fill_window();
+        // Later requests of the connection must not overtake entries that are still to be asked.
+        if list.unasked.is_empty() {
+            Outcome::Later(Box::pin(list.encode(memory)))
+        } else {
+            Outcome::serial(list.encode(memory))
+        }
+    })
+}
+
+/// The encoded response and the replies that are outstanding at a time.
+fn memory_bytes(
+    broker: &Broker,
+    sizes: impl Iterator<Item = EntrySize>,
+    window_bytes_max: usize,
+) -> usize {
+    let (mut state, mut encoded, mut replies, mut largest) = (0, 0, 0, 0);
+    for size in sizes {
+        state += size.state_bytes;
+        encoded += ENCODED_ENTRY_BYTES + size.rows * ENCODED_ROW_BYTES;
+        replies += size.reply_bytes();
+        largest = size.reply_bytes().max(largest);
+    }
+    encoded
+        + state.min(broker.coordinator_memory.bytes())
+        + replies.min(window_bytes_max.max(largest))
+}
+
+struct List<E: Entries> {
+    broker: Arc<Broker>,
+    version: i16,
+    entries: E,
+    unasked: VecDeque<(EntrySize, E::Asked)>,
+    window: VecDeque<(EntrySize, E::Asked, BoxFuture<E::Entry>)>,
+    window_bytes_max: usize,
+}
+
+impl<E: Entries> List<E> {
+    fn fill_window(&mut self) {
+        let mut bytes: usize = self.window.iter().map(|(size, ..)| size.reply_bytes()).sum();
+        while self.window.len() < WINDOW_ENTRIES_MAX
+            && let Some((size, asked)) = self.unasked.pop_front()
+        {
+            bytes += size.reply_bytes();
+            if bytes > self.window_bytes_max && !self.window.is_empty() {
+                return self.unasked.push_front((size, asked));
+            }
+            let reply = self.entries.ask(&self.broker, &asked);
+            self.window.push_back((size, asked, reply));
+        }
+    }
+
+    async fn encode(mut self, mut memory: AnswerPermit) -> Result<Response, Disconnect> {
+        let (version, flexible) = (self.version, self.version >= E::FLEXIBLE_FROM);
+        let mut pieces = Pieces::begin(version, flexible, self.window.len() + self.unasked.len());
+        while let Some((_, asked, reply)) = self.window.pop_front() {
+            let entry = reply.await;
+            // An entry that cannot be sized cannot be encoded either, which says why.
+            let len = entry.compute_size(version).unwrap_or(0);
+            if oversized::refuses(&self.broker, E::API, pieces.len + len) {
+                pieces.put(&self.entries.refuse(asked), 0)?;
+                break;
+            }
+            memory.resize(memory.bytes().max(pieces.len + len));
+            pieces.put(&entry, len)?;
+            drop(entry);
+            self.fill_window();
+        }
+        let outstanding = self.window.into_iter().map(|(_, asked, _)| asked);
+        for asked in outstanding.chain(self.unasked.into_iter().map(|(_, asked)| asked)) {
+            pieces.put(&self.entries.refuse(asked), 0)?;
+        }
+        Ok(pieces.finish(flexible).covered_by(memory))
+    }
+}
+
+/// A response while it is encoded.
+struct Pieces {
+    version: i16,
+    response: Response,
+    last: BytesMut,
+    len: usize,
+}
+
+impl Pieces {
+    /// Begins with the throttle time, which only version 0 of DescribeGroups lacks, and the count.
+    fn begin(version: i16, flexible: bool, entries: usize) -> Self {
+        let mut head = Writer::new(ENCODED_ENTRY_BYTES, flexible);
+        if flexible || version > 0 {
+            head.int32(0);
+        }
+        head.len(Some(entries));
+        Self { version, response: Response::default(), last: head.into_inner(), len: 0 }
+    }
+
+    /// Appends an entry of about `len` bytes.
+    fn put(&mut self, entry: &impl Element, len: usize) -> Result<(), Disconnect> {
+        if self.last.len() + len > PIECE_BYTES {
+            // One byte more for the tags at the end.
+            let full = std::mem::replace(&mut self.last, BytesMut::with_capacity(len + 1));
+            self.response.parts.push(ResponsePart::Inline(full));
+        }
+        self.len += len;
+        entry.put(&mut self.last, self.version)
+    }
+
+    fn finish(mut self, flexible: bool) -> Response {
+        if flexible {
+            self.last.put_u8(0);
+        }
+        self.response.parts.push(ResponsePart::Inline(self.last));
+        self.response
+    }
+}

@@ -1,0 +1,161 @@
+//! Responses that list what all shards of a coordinator know: ListGroups and ListTransactions.
+//!
+//! There may be millions of rows. The shards are visited twice: to add up the size, which is then
+//! admitted, and to encode each row straight into the response. No other copy of the list exists.
+
+use std::sync::Arc;
+
+use bytes::{Buf as _, BytesMut};
+use kafka_protocol::protocol::Encodable;
+
+use super::{coordinators, oversized};
+use crate::broker::{Broker, Coordinated};
+use crate::coordinator::runtime::ShardView;
+use crate::kafka::handler::{Disconnect, Outcome, Response};
+use crate::kafka::wire::Writer;
+use crate::kafka::{ErrorCode, codec};
+
+/// The longest encoding of an array length.
+const LENGTH_BYTES_MAX: usize = 5;
+
+/// A request for a list. The list is the last field of its response.
+pub(crate) trait Listing: Send + Sync + 'static {
+    type Machine: Coordinated;
+    type Row: Encodable;
+    type Message: Encodable;
+
+    /// The name of the API, for the log.
+    const API: &'static str;
+    /// The first version with compact lengths and tagged fields.
+    const FLEXIBLE_FROM: i16;
+
+    /// Emits the rows of one shard. Runs on the blocking pool.
+    fn rows(
+        &self,
+        shard: &ShardView<'_, Self::Machine>,
+        emit: impl FnMut(Self::Row),
+    ) -> Result<(), ErrorCode>;
+
+    /// The response without rows.
+    fn empty(&self, error: Option<ErrorCode>) -> Self::Message;
+}
+
+/// The rows of the shards visited so far; without a buffer they are only measured.
+#[derive(Default)]
+struct Rows {
+    buffer: Option<BytesMut>,
+    count: usize,
+    bytes: usize,
+    error: Option<ErrorCode>,
+}
+
+/// The outcome of a request for a list.
+pub(crate) async fn respond<L: Listing>(broker: Arc<Broker>, version: i16, listing: L) -> Outcome {
+    let response = build(&broker, version, Arc::new(listing)).await;
+    Outcome::Later(Box::pin(std::future::ready(response)))
+}
+
+async fn build<L: Listing>(
+    broker: &Broker,
+    version: i16,
+    listing: Arc<L>,
+) -> Result<Response, Disconnect> {
+    let failed = |code| codec::encode(&listing.empty(Some(code)), version);
+    let measured = visit(broker, version, &listing, None).await;
+    if let Some(code) = measured.error {
+        return failed(code);
+    }
+    if oversized::refuses(broker, L::API, measured.bytes) {
+        return failed(oversized::CODE);
+    }
+    let Some(memory) = broker.answer_memory.take(measured.bytes).await else {
+        return failed(ErrorCode::CoordinatorNotAvailable);
+    };
+    let mut empty = BytesMut::new();
+    listing
+        .empty(None)
+        .encode(&mut empty, version)
+        .map_err(|error| Disconnect(error.to_string()))?;
+    let head_room = empty.len() + LENGTH_BYTES_MAX;
+    // The slack is for rows that were added since they were measured.
+    let mut buffer = BytesMut::with_capacity(head_room + measured.bytes + measured.bytes / 64 + 1);
+    buffer.resize(head_room, 0);
+    let Rows { buffer, count, error, .. } = visit(broker, version, &listing, Some(buffer)).await;
+    if let Some(code) = error {
+        return failed(code);
+    }
+    let is_flexible = version >= L::FLEXIBLE_FROM;
+    let body = framed(buffer.unwrap_or_default(), count, &empty, is_flexible);
+    Ok(Response::from(body).covered_by(memory))
+}
+
+/// Puts the fields of `empty` around the rows, which follow the room that was left for them.
+fn framed(mut buffer: BytesMut, count: usize, empty: &[u8], is_flexible: bool) -> BytesMut {
+    let (empty_list_bytes, tag_bytes) = if is_flexible { (1, 1) } else { (4, 0) };
+    let (fields, tags) = empty.split_at(empty.len() - tag_bytes);
+    let mut head = Writer::new(empty.len(), is_flexible);
+    head.raw(&fields[..fields.len() - empty_list_bytes]);
+    head.len(Some(count));
+    let head = head.into_inner();
+    buffer.advance(empty.len() + LENGTH_BYTES_MAX - head.len());
+    buffer[..head.len()].copy_from_slice(&head);
+    buffer.extend_from_slice(tags);
+    buffer
+}
+
+async fn visit<L: Listing>(
+    broker: &Broker,
+    version: i16,
+    listing: &Arc<L>,
+    buffer: Option<BytesMut>,
+) -> Rows {
+    let listing = Arc::clone(listing);
+    let add_shard = move |rows: &mut Rows, shard: &ShardView<'_, L::Machine>| {
+        if rows.error.is_none() {
+            let listed = listing.rows(shard, |row| rows.add(&row, version));
+            rows.error = rows.error.or(listed.err());
+        }
+    };
+    let (mut rows, shards) =
+        broker.fold_shards(Rows { buffer, ..Rows::default() }, add_shard).await;
+    for shard in shards {
+        let visited = match shard {
+            Ok(inspected) if rows.buffer.is_some() => inspected.durable().await,
+            other => other.map(drop),
+        };
+        rows.error = rows
+            .error
+            .or(visited.err().and_then(|error| failure(coordinators::code(&error.into()))));
+    }
+    rows
+}
+
+/// A shard that this node has lost has no rows here; any other failure is that of the whole request.
+fn failure(code: ErrorCode) -> Option<ErrorCode> {
+    (code != ErrorCode::NotCoordinator).then_some(code)
+}
+
+impl Rows {
+    fn add(&mut self, row: &impl Encodable, version: i16) {
+        self.count += 1;
+        let added = match &mut self.buffer {
+            Some(buffer) => row.encode(buffer, version),
+            None => row.compute_size(version).map(|bytes| self.bytes += bytes),
+        };
+        if added.is_err() {
+            self.error = Some(ErrorCode::UnknownServerError);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_that_cannot_answer_fails_the_request_and_a_lost_one_is_left_out() {
+        assert_eq!(failure(ErrorCode::NotCoordinator), None);
+        let code = ErrorCode::CoordinatorNotAvailable;
+        assert_eq!(failure(code), Some(code));
+    }
+}
