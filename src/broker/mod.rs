@@ -15,6 +15,7 @@ mod partition;
 mod registry;
 mod response_memory;
 mod scheduler;
+pub(crate) mod session;
 mod step;
 mod sync;
 

@@ -5,14 +5,14 @@
 //! the connections may scrape at a time, and only a few may hold a response.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 
-use crate::env::Shutdown;
+use crate::env::{Clock, Shutdown};
 
 /// Responses to scrapes that are being built or sent at a time.
 const SCRAPE_RESPONSES_MAX: usize = 2;
@@ -26,6 +26,7 @@ pub(super) struct Connections {
     connections_max: usize,
     table: Mutex<Table>,
     responses: Arc<Semaphore>,
+    clock: Arc<dyn Clock>,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +58,7 @@ enum Activity {
 pub(super) struct Peer {
     connections: Arc<Connections>,
     id: u64,
+    pub(super) address: SocketAddr,
     /// Requested when the connection must make room.
     pub(super) close: Shutdown,
 }
@@ -76,13 +78,13 @@ pub(super) struct ScrapeBody {
 }
 
 impl Connections {
-    pub(super) fn new(connections_max: usize) -> Arc<Self> {
+    pub(super) fn new(connections_max: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         let responses = Arc::new(Semaphore::new(SCRAPE_RESPONSES_MAX));
-        Arc::new(Self { connections_max, table: Mutex::default(), responses })
+        Arc::new(Self { connections_max, table: Mutex::default(), responses, clock })
     }
 
     /// Registers a new connection, and closes another if there are too many.
-    pub(super) fn admit(self: &Arc<Self>) -> Peer {
+    pub(super) fn admit(self: &Arc<Self>, address: SocketAddr) -> Peer {
         let mut table = self.table.lock();
         if table.by_id.len() >= self.connections_max {
             table.close_oldest(Activity::Idle);
@@ -92,7 +94,7 @@ impl Connections {
         table
             .by_id
             .insert(id, Entry { activity: Activity::Idle, since_tick: id, close: close.clone() });
-        Peer { connections: Arc::clone(self), id, close }
+        Peer { connections: Arc::clone(self), id, address, close }
     }
 }
 
@@ -129,7 +131,7 @@ impl Peer {
 
     /// Waits until a response may be built; `None` if too many scrapes are in progress.
     pub(super) async fn begin_scrape(&self) -> Option<ScrapePermit> {
-        let Connections { connections_max, table, responses } = &*self.connections;
+        let Connections { connections_max, table, responses, clock } = &*self.connections;
         {
             let mut table = table.lock();
             let scrapes = table.by_id.values().filter(|entry| entry.activity != Activity::Idle);
@@ -140,7 +142,7 @@ impl Peer {
         }
         let mut acquire = std::pin::pin!(Arc::clone(responses).acquire_owned());
         loop {
-            match timeout(SLOW_READER_AFTER, acquire.as_mut()).await {
+            match clock.timeout(SLOW_READER_AFTER, acquire.as_mut()).await {
                 Ok(permit) => {
                     return Some(ScrapePermit { peer: self.clone(), _permit: permit.ok()? });
                 }

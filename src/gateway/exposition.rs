@@ -1,7 +1,9 @@
 //! All metrics as text: the table of `observe`, the state of the broker, its topics, its process.
 
+use super::format::{counter, gauge};
 use super::{groups, process, topics, transactions};
-use crate::broker::{Broker, GroupScrape, OpenTransactions};
+use crate::broker::session::{BrokerStats, MemoryStats, Session};
+use crate::broker::{GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Pool};
 use crate::observe::header;
 
@@ -13,20 +15,20 @@ pub(super) struct Coordinated {
 }
 
 /// Prometheus' text format.
-pub(super) fn text(broker: &Broker, coordinated: &Coordinated) -> String {
+pub(super) fn text(session: &Session, coordinated: &Coordinated) -> String {
+    let (stats, partitions) = (session.broker_stats(), session.partition_stats());
     let mut out = String::with_capacity(16 * 1024);
     build(&mut out);
-    broker.metrics.expose(&mut out);
-    memory(&mut out, broker);
-    memory_pools(&mut out, &broker.budget);
-    producer_state(&mut out, broker);
-    let open = broker.partitions.open_partitions().len();
-    single(&mut out, "highwater_partitions_open", "Partitions whose log is open.", open);
-    topics::expose(&mut out, broker);
-    let now = broker.env.clock.wall();
+    session.metrics().expose(&mut out);
+    memory(&mut out, session.memory_stats());
+    memory_pools(&mut out, session);
+    producer_state(&mut out, &stats);
+    gauge(&mut out, "highwater_partitions_open", "Partitions whose log is open.", partitions.len());
+    topics::expose(&mut out, session, &stats, &partitions);
+    let now = session.clock().wall();
     groups::expose(&mut out, coordinated.groups.as_ref(), now);
     transactions::expose(&mut out, coordinated.transactions.as_ref(), now);
-    transactions::expose_evictions(&mut out, broker.coordinator_memory.evictions());
+    transactions::expose_evictions(&mut out, stats.transactional_ids_evicted);
     process::expose(&mut out);
     out
 }
@@ -38,31 +40,22 @@ fn build(out: &mut String) {
 
 /// The one budget of bytes: tails of partitions, the state of coordinators, long answers, and everything that requests hold. What
 /// coordinators have loaded beyond their part of the budget is told all the same.
-fn memory(out: &mut String, broker: &Broker) {
-    let tails = broker.partitions.tail_bytes();
-    let coordinators = &broker.coordinator_memory;
-    let answers = broker.answer_memory.used_bytes();
-    let others = tails + coordinators.counted_bytes() + answers;
-    let requests = broker.budget.used_bytes().saturating_sub(others);
+fn memory(out: &mut String, stats: MemoryStats) {
+    let MemoryStats { limit, tail_cache, coordinators, requests } = stats;
     header(out, "highwater_memory_used_bytes", "gauge", "Bytes of highwater.memory.bytes in use.");
-    let pools = [("tails", tails), ("coordinators", coordinators.bytes()), ("requests", requests)];
+    let pools = [("tails", tail_cache), ("coordinators", coordinators), ("requests", requests)];
     for (pool, bytes) in pools {
         out.push_str(&format!("highwater_memory_used_bytes{{pool=\"{pool}\"}} {bytes}\n"));
     }
-    single(
-        out,
-        "highwater_memory_limit_bytes",
-        "The setting highwater.memory.bytes.",
-        broker.budget.limit_bytes(),
-    );
+    gauge(out, "highwater_memory_limit_bytes", "The setting highwater.memory.bytes.", limit);
 }
 
 /// Usage, limit and queue length of each pool of the budget.
-fn memory_pools(out: &mut String, budget: &ByteBudget) {
+fn memory_pools(out: &mut String, session: &Session) {
     let mut per_pool = |name: &str, help: &str, value: fn(&ByteBudget) -> usize| {
         header(out, name, "gauge", help);
         for pool in Pool::ALL {
-            let (label, value) = (pool.name(), value(&budget.pool(pool)));
+            let (label, value) = (pool.name(), value(&session.memory_pool(pool)));
             out.push_str(&format!("{name}{{pool=\"{label}\"}} {value}\n"));
         }
     };
@@ -72,26 +65,17 @@ fn memory_pools(out: &mut String, budget: &ByteBudget) {
 }
 
 /// What the memory limit of producer state has cost.
-fn producer_state(out: &mut String, broker: &Broker) {
-    let mut counter = |name: &str, help: &str, value: u64| {
-        header(out, name, "counter", help);
-        out.push_str(&format!("{name} {value}\n"));
-    };
-    let memory = broker.producer_memory();
+fn producer_state(out: &mut String, stats: &BrokerStats) {
     counter(
+        out,
         "highwater_producers_evicted_total",
         "Idle producers that a partition forgot before their expiry, for lack of memory.",
-        memory.evicted.get(),
+        stats.producers_evicted,
     );
     counter(
+        out,
         "highwater_producer_batches_refused_total",
         "Batches refused with a retriable error because producer state was at its memory limit.",
-        memory.refused.get(),
+        stats.producer_batches_rejected,
     );
-}
-
-/// A gauge without labels.
-pub(super) fn single(out: &mut String, name: &str, help: &str, value: impl std::fmt::Display) {
-    header(out, name, "gauge", help);
-    out.push_str(&format!("{name} {value}\n"));
 }

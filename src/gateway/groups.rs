@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
-use super::exposition::single;
+use super::format::gauge;
 use crate::broker::{GroupLag, GroupLags, GroupScrape, PartitionLag};
 use crate::observe::header;
 use crate::types::{Timestamp, TopicName};
@@ -24,7 +24,7 @@ const CLASSIC_STATES: [(&str, &str); 5] = [
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 
 pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timestamp) {
-    single(
+    gauge(
         out,
         "highwater_consumergroups_complete",
         "1 if every shard of groups has answered this scrape.",
@@ -32,7 +32,7 @@ pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timest
     );
     let Some(scrape) = scrape else { return };
     let help = "Groups without series of their own because of highwater.metrics.group.series.max.";
-    single(out, "highwater_consumergroups_omitted", help, scrape.omitted());
+    gauge(out, "highwater_consumergroups_omitted", help, scrape.omitted());
     let lags = &scrape.shown;
     shards(out, lags);
     counts(out, scrape);
@@ -74,14 +74,14 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
         "kafka_server_group_coordinator_metrics_offset_count",
         "kafka_coordinator_group_groupmetadatamanager_numoffsets",
     ] {
-        single(out, name, "Committed offsets.", scrape.offsets);
+        gauge(out, name, "Committed offsets.", scrape.offsets);
     }
     let name = "kafka_coordinator_group_groupmetadatamanager_numgroups";
-    single(out, name, "Classic groups.", count("classic", None));
+    gauge(out, name, "Classic groups.", count("classic", None));
     for (state, key) in CLASSIC_STATES {
         let name = format!("kafka_coordinator_group_groupmetadatamanager_{key}");
         let help = format!("Classic groups in the state {state}.");
-        single(out, &name, &help, count("classic", Some(state)));
+        gauge(out, &name, &help, count("classic", Some(state)));
     }
 }
 

@@ -1,25 +1,25 @@
 //! What the HTTP port answers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
-use tokio::time::timeout;
 
 use super::connections::Peer;
 use super::exposition::{self, Coordinated};
-use crate::broker::{Broker, off_thread};
+use crate::broker::off_thread;
+use crate::broker::session::{Caller, ListenerId, Session, SessionFactory};
 
 /// How long a scrape waits for coordinators whose shards are being loaded; after that it goes without them.
 const COORDINATORS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Besides Kubernetes' names the ones that other Kafka-compatible brokers and bridges are already polled under.
-pub(super) fn router(broker: Arc<Broker>) -> Router {
+pub(super) fn router(sessions: SessionFactory) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(healthy))
@@ -28,33 +28,46 @@ pub(super) fn router(broker: Arc<Broker>) -> Router {
         .route("/ready", get(ready))
         .route("/status/ready", get(ready))
         .route("/v1/status/ready", get(ready))
-        .with_state(broker)
+        .with_state(sessions)
+}
+
+/// Opens a session for each request, because HTTP authenticates requests, not connections.
+impl FromRequestParts<SessionFactory> for Session {
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        sessions: &SessionFactory,
+    ) -> Result<Self, StatusCode> {
+        let peer = parts.extensions.get::<Peer>().ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
+        Ok(sessions.open(Caller::anonymous(peer.address, ListenerId::Http)))
+    }
 }
 
 /// Prometheus' text format.
-async fn metrics(State(broker): State<Arc<Broker>>, Extension(peer): Extension<Peer>) -> Response {
+async fn metrics(session: Session, Extension(peer): Extension<Peer>) -> Response {
     let Some(permit) = peer.begin_scrape().await else {
         return verdict(Some("too many scrapes are in progress".to_owned())).into_response();
     };
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    let groups = timeout(COORDINATORS_WITHIN, broker.scrape_groups());
-    let transactions = timeout(COORDINATORS_WITHIN, broker.open_transactions());
+    let groups = session.clock().timeout(COORDINATORS_WITHIN, session.group_stats());
+    let transactions = session.clock().timeout(COORDINATORS_WITHIN, session.open_transactions());
     let (groups, transactions) = tokio::join!(groups, transactions);
     let coordinated = Coordinated { groups: groups.ok(), transactions: transactions.ok() };
     // Many partitions and groups make a long text. The permit goes with the work, which cannot be cancelled.
-    let body = off_thread(move || permit.into_body(exposition::text(&broker, &coordinated))).await;
+    let body = off_thread(move || permit.into_body(exposition::text(&session, &coordinated))).await;
     (content_type, Bytes::from_owner(body)).into_response()
 }
 
 /// The process lives and its log directories can be written.
-async fn healthy(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    verdict(broker.health.why_unhealthy())
+async fn healthy(session: Session) -> impl IntoResponse {
+    verdict(session.health().why_unhealthy())
 }
 
 /// It serves every partition and is not about to stop. What was rebuilt or followed is listed.
-async fn ready(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
-    let (status, mut body) = verdict(broker.health.why_not_ready());
-    if let Some(notes) = broker.health.notes_summary() {
+async fn ready(session: Session) -> impl IntoResponse {
+    let (status, mut body) = verdict(session.health().why_not_ready());
+    if let Some(notes) = session.health().notes_summary() {
         body.push_str(&notes);
         body.push('\n');
     }

@@ -15,12 +15,11 @@ use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
 use super::connections::{Connections, Peer};
 use super::routes;
-use crate::broker::Broker;
-use crate::env::{Shutdown, spawn};
+use crate::broker::session::SessionFactory;
+use crate::env::{Clock, Shutdown, spawn};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 128;
@@ -84,14 +83,16 @@ impl BoundGateway {
         Ok(Self { address, listener })
     }
 
-    /// Serves `broker` on it.
-    pub fn serve(self, broker: Arc<Broker>) -> Gateway {
-        self.serve_routes(routes::router(broker), LIMITS)
+    /// Starts accepting connections. Each request gets a session from `sessions`.
+    pub(super) fn serve_sessions(self, sessions: SessionFactory) -> Gateway {
+        let clock = Arc::clone(sessions.clock());
+        self.serve_routes(routes::router(sessions), LIMITS, clock)
     }
 
-    fn serve_routes(self, router: Router, limits: Limits) -> Gateway {
+    fn serve_routes(self, router: Router, limits: Limits, clock: Arc<dyn Clock>) -> Gateway {
         let stop = Shutdown::default();
-        let acceptor = spawn(accept_all(self.listener, router, stop.clone(), limits));
+        let shared = Shared { router, limits, clock, stop: stop.clone() };
+        let acceptor = spawn(accept_all(self.listener, shared));
         Gateway { address: self.address, stop, acceptor }
     }
 }
@@ -119,17 +120,27 @@ impl Gateway {
     }
 }
 
-async fn accept_all(listener: TcpListener, router: Router, stop: Shutdown, limits: Limits) {
-    let connections = Connections::new(limits.connections);
+/// What every connection of the port needs.
+#[derive(Clone)]
+struct Shared {
+    router: Router,
+    limits: Limits,
+    clock: Arc<dyn Clock>,
+    stop: Shutdown,
+}
+
+async fn accept_all(listener: TcpListener, shared: Shared) {
+    let Shared { limits, clock, stop, .. } = &shared;
+    let connections = Connections::new(limits.connections, Arc::clone(clock));
     loop {
         let accepted = tokio::select! {
             () = stop.requested() => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, _)) => {
-                let peer = connections.admit();
-                let serving = serve(stream, router.clone(), stop.clone(), limits, peer.clone());
+            Ok((stream, address)) => {
+                let peer = connections.admit(address);
+                let serving = serve(stream, shared.clone(), peer.clone());
                 // Not joined: it ends with its peer, with its time-out, with `stop`, or to make room.
                 drop(spawn(async move {
                     tokio::select! {
@@ -143,13 +154,14 @@ async fn accept_all(listener: TcpListener, router: Router, stop: Shutdown, limit
             }
             Err(error) => {
                 tracing::warn!(%error, "an HTTP connection cannot be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                clock.sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-async fn serve(stream: TcpStream, router: Router, stop: Shutdown, limits: Limits, peer: Peer) {
+async fn serve(stream: TcpStream, shared: Shared, peer: Peer) {
+    let Shared { router, limits, clock, stop } = shared;
     let routes = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         peer.touch();
@@ -164,14 +176,14 @@ async fn serve(stream: TcpStream, router: Router, stop: Shutdown, limits: Limits
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),
         () = stop.requested() => None,
-        () = tokio::time::sleep(limits.kept_for) => None,
+        () = clock.sleep(limits.kept_for) => None,
     };
     let ended = match ended {
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
             // What is not taken by then is lost to the peer.
-            timeout(limits.finish_within, connection).await.unwrap_or(Ok(()))
+            clock.timeout(limits.finish_within, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {

@@ -6,32 +6,35 @@
 
 use std::fmt::Write as _;
 
-use super::exposition::single;
-use crate::broker::{Broker, Partition};
-use crate::metadata::{Image, PartitionState, Topic};
+use super::format::gauge;
+use crate::broker::session::{BrokerStats, MetadataView, PartitionStats, Session};
+use crate::metadata::PartitionState;
 use crate::observe::header;
-use crate::types::Offset;
+use crate::types::{BrokerId, TopicPartition};
 
 /// Name, help and value of a gauge that every partition has.
 type PartitionGauge<T> = (&'static str, &'static str, fn(&T) -> i64);
 
-pub(super) fn expose(out: &mut String, broker: &Broker) {
-    let image = broker.metadata.image();
-    cluster(out, broker, &image);
-    partitions_of_topics(out, &image);
-    offsets(out, broker);
+pub(super) fn expose(
+    out: &mut String,
+    session: &Session,
+    stats: &BrokerStats,
+    partitions: &[PartitionStats],
+) {
+    let metadata = session.metadata();
+    cluster(out, session.node_id(), stats, &metadata);
+    partitions_of_topics(out, &metadata);
+    offsets(out, partitions);
 }
 
-fn cluster(out: &mut String, broker: &Broker, image: &Image) {
-    single(out, "kafka_brokers", "Brokers of the cluster.", 1);
+fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &MetadataView) {
+    gauge(out, "kafka_brokers", "Brokers of the cluster.", 1);
     header(out, "kafka_broker_info", "gauge", "The broker and its address.");
-    let id = broker.settings.node_id;
-    for listener in &broker.settings.listeners {
-        let (host, port) = (&listener.advertised_host, listener.advertised_port);
-        let _ = writeln!(out, "kafka_broker_info{{id=\"{id}\",address=\"{host}:{port}\"}} 1");
+    for address in &stats.advertised_addresses {
+        let _ = writeln!(out, "kafka_broker_info{{id=\"{id}\",address=\"{address}\"}} 1");
     }
-    let partitions: usize = image.topics.values().map(|topic| topic.partitions.len()).sum();
-    let offline = broker.partitions.placement().offline_count();
+    let partitions: usize = metadata.topics().map(|topic| topic.partitions.len()).sum();
+    let offline = stats.offline_log_dirs;
     for (name, help, value) in [
         (
             "kafka_controller_kafkacontroller_activecontrollercount",
@@ -54,17 +57,16 @@ fn cluster(out: &mut String, broker: &Broker, image: &Image) {
         (
             "kafka_server_replicamanager_partitionswithlatetransactionscount",
             "Partitions with an open transaction that should have ended long ago.",
-            broker.partitions_with_late_transactions(),
+            stats.partitions_with_late_transactions,
         ),
     ] {
-        single(out, name, help, value);
+        gauge(out, name, help, value);
     }
 }
 
-fn partitions_of_topics(out: &mut String, image: &Image) {
+fn partitions_of_topics(out: &mut String, metadata: &MetadataView) {
     header(out, "kafka_topic_partitions", "gauge", "Partitions of the topic.");
-    let mut topics: Vec<&Topic> = image.topics.values().map(AsRef::as_ref).collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    let topics = metadata.sorted_topics();
     for topic in &topics {
         let _ = writeln!(
             out,
@@ -111,32 +113,27 @@ fn count(len: usize) -> i64 {
     i64::try_from(len).unwrap_or(i64::MAX)
 }
 
-fn offsets(out: &mut String, broker: &Broker) {
-    let mut partitions = broker.partitions.open_partitions();
-    partitions.sort_by_key(|partition| partition.name());
-    let values: [PartitionGauge<Partition>; 4] = [
+fn offsets(out: &mut String, partitions: &[PartitionStats]) {
+    let values: [PartitionGauge<PartitionStats>; 4] = [
         ("kafka_topic_partition_current_offset", "High watermark.", |partition| {
-            partition.high_watermark().get()
+            partition.high_watermark.get()
         }),
         ("kafka_topic_partition_oldest_offset", "First offset.", |partition| {
-            first_offset(partition).get()
+            partition.log_start_offset.get()
         }),
         (
             "kafka_cluster_partition_laststableoffsetlag",
             "Offsets below the high watermark that read_committed consumers cannot see yet.",
-            |partition| {
-                let ends = partition.ends();
-                ends.high_watermark.get() - ends.last_stable_offset.get()
-            },
+            |partition| partition.high_watermark.get() - partition.last_stable_offset.get(),
         ),
         ("kafka_log_log_size", "Bytes on disk.", |partition| {
-            i64::try_from(partition.ends().view.size_bytes()).unwrap_or(i64::MAX)
+            i64::try_from(partition.size_bytes).unwrap_or(i64::MAX)
         }),
     ];
     for (name, help, value) in values {
         header(out, name, "gauge", help);
-        for partition in &partitions {
-            let (topic, index) = (&partition.topic().name, partition.index());
+        for partition in partitions {
+            let TopicPartition { topic, partition: index } = &partition.partition;
             let _ = writeln!(
                 out,
                 "{name}{{topic=\"{topic}\",partition=\"{index}\"}} {}",
@@ -144,8 +141,4 @@ fn offsets(out: &mut String, broker: &Broker) {
             );
         }
     }
-}
-
-fn first_offset(partition: &Partition) -> Offset {
-    partition.ends().view.log_start
 }

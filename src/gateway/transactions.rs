@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use super::exposition::single;
+use super::format::{counter, gauge};
 use crate::broker::OpenTransactions;
 use crate::coordinator::transactions::{TransactionOverview, TransactionState};
 use crate::observe::header;
@@ -19,7 +19,7 @@ const STATES: [(TransactionState, &str); 4] = [
 
 /// `open` is missing if the shards could not tell in time.
 pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Timestamp) {
-    single(
+    gauge(
         out,
         "highwater_transactions_complete",
         "1 if every shard of transactions has answered this scrape.",
@@ -42,7 +42,7 @@ pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Tim
         let count = open.transactions.iter().filter(|one| one.state == state).count();
         let _ = writeln!(out, "{name}{{state=\"{label}\"}} {count}");
     }
-    single(
+    gauge(
         out,
         "highwater_transaction_oldest_seconds",
         "Age of the oldest of these, 0 without any.",
@@ -53,8 +53,7 @@ pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Tim
 pub(super) fn expose_evictions(out: &mut String, evictions: u64) {
     let name = "highwater_transactional_ids_evicted_total";
     let help = "Idle transactional ids expired early because coordinator memory was nearly full.";
-    header(out, name, "counter", help);
-    let _ = writeln!(out, "{name} {evictions}");
+    counter(out, name, help, evictions);
 }
 
 /// One that was begun by a clock that runs ahead is new.

@@ -11,15 +11,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
-
-use super::api_table::{Api, Body};
+use super::api_table::{Api, Body, Route};
 use super::guard::{self, Field, Footprint, Weights};
-use super::handler::{Disconnect, Outcome, Request, Response};
+use super::handler::{Disconnect, Outcome, Response};
+use super::request::RequestContext;
 use super::responses::offload;
-use super::wire::Malformed;
 use crate::broker::{AnswerPermit, off_thread};
 use crate::env::{ByteBudget, BytePermit};
+use crate::types::wire::Malformed;
 
 /// A request that takes no more than this is not counted; a connection limits their sum.
 const UNCOUNTED_BYTES_MAX: usize = 32 * 1024;
@@ -45,41 +44,42 @@ pub(super) struct Admitted {
 }
 
 /// Checks the body of `request`, takes memory for it from `pool` and calls its handler.
-pub(super) fn start(api: &'static Api, request: Request, pool: &Arc<ByteBudget>) -> Admitted {
+pub(super) fn start(route: Route, request: RequestContext, pool: &Arc<ByteBudget>) -> Admitted {
+    let api = route.api;
     let inline_max = INLINE_BYTES_MAX.min(pool.limit_bytes().max(UNCOUNTED_BYTES_MAX));
     let outcome = match measure(api, &request, inline_max) {
         Ok(footprint) if is_inline(&footprint, &request) => {
             if footprint.bytes <= UNCOUNTED_BYTES_MAX {
                 return Admitted {
-                    outcome: (api.handle)(request),
+                    outcome: request.handle_with(route.handler),
                     uncounted_bytes: footprint.bytes,
                 };
             }
             match pool.try_take(footprint.bytes) {
-                Some(permit) => holding(permit, (api.handle)(request)),
-                None => start_off_thread(api, request, Arc::clone(pool)),
+                Some(permit) => holding(permit, request.handle_with(route.handler)),
+                None => start_off_thread(route, request, Arc::clone(pool)),
             }
         }
         Ok(_) | Err(Malformed::TooManyElements { .. }) => {
-            start_off_thread(api, request, Arc::clone(pool))
+            start_off_thread(route, request, Arc::clone(pool))
         }
         Err(error) => Outcome::Close(malformed(api, request.version, error)),
     };
     Admitted { outcome, uncounted_bytes: 0 }
 }
 
-fn is_inline(footprint: &Footprint, request: &Request) -> bool {
+fn is_inline(footprint: &Footprint, request: &RequestContext) -> bool {
     footprint.is_utf8
         && request.body.len() <= INLINE_BODY_BYTES_MAX
         && footprint.elements.saturating_mul(footprint.longest_text) <= INLINE_NAME_BYTES_MAX
 }
 
 /// The connection starts no other request until this one has been admitted and has had its effect.
-fn start_off_thread(api: &'static Api, request: Request, pool: Arc<ByteBudget>) -> Outcome {
+fn start_off_thread(route: Route, request: RequestContext, pool: Arc<ByteBudget>) -> Outcome {
     Outcome::Serial(Box::pin(async move {
-        match admit(api, request, &pool).await {
+        match admit(route.api, request, &pool).await {
             Ok((request, footprint, permit)) => {
-                offload::handle(move || holding(permit, call(api, request, &footprint))).await
+                offload::handle(move || holding(permit, call(route, request, &footprint))).await
             }
             Err(disconnect) => Outcome::Close(disconnect),
         }
@@ -88,9 +88,9 @@ fn start_off_thread(api: &'static Api, request: Request, pool: Arc<ByteBudget>) 
 
 async fn admit(
     api: &'static Api,
-    request: Request,
+    request: RequestContext,
     pool: &Arc<ByteBudget>,
-) -> Result<(Request, Footprint, BytePermit), Disconnect> {
+) -> Result<(RequestContext, Footprint, BytePermit), Disconnect> {
     let (version, limit) = (request.version, pool.limit_bytes());
     let (measured, request) = off_thread(move || (measure(api, &request, limit), request)).await;
     let footprint = measured.map_err(|error| match error {
@@ -98,7 +98,7 @@ async fn admit(
         error => malformed(api, version, error),
     })?;
     let bytes = footprint.bytes;
-    let Ok(permit) = timeout(WAIT, pool.take(bytes)).await else {
+    let Ok(permit) = request.session.clock().timeout(WAIT, pool.take(bytes)).await else {
         return Err(Disconnect(format!(
             "{} v{version} request waited {WAIT:?} for {bytes} bytes of memory to be decoded in; \
              raise highwater.memory.bytes if this repeats",
@@ -109,7 +109,8 @@ async fn admit(
 }
 
 /// Calls the handler. Strings that are not UTF-8 get replacement characters, as in Kafka.
-fn call(api: &'static Api, mut request: Request, footprint: &Footprint) -> Outcome {
+fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Outcome {
+    let api = route.api;
     if !footprint.is_utf8 {
         let (version, flexible) = (request.version, api.is_flexible(request.version));
         match guard::with_valid_text(layout(api), version, flexible, &request.body) {
@@ -117,7 +118,7 @@ fn call(api: &'static Api, mut request: Request, footprint: &Footprint) -> Outco
             Err(error) => return Outcome::Close(malformed(api, version, error)),
         }
     }
-    (api.handle)(request)
+    request.handle_with(route.handler)
 }
 
 /// Keeps `permit` until the response is built, and as much of it as that needs until it is sent.
@@ -138,7 +139,7 @@ fn covered(permit: BytePermit, response: Response) -> Response {
     if response.memory.is_some() { response } else { response.covered_by(AnswerPermit::of(permit)) }
 }
 
-fn measure(api: &Api, request: &Request, bytes_max: usize) -> Result<Footprint, Malformed> {
+fn measure(api: &Api, request: &RequestContext, bytes_max: usize) -> Result<Footprint, Malformed> {
     let (version, flexible) = (request.version, api.is_flexible(request.version));
     guard::measure(layout(api), version, flexible, &request.body, weights(api), bytes_max)
 }

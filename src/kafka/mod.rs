@@ -1,22 +1,31 @@
-//! The Kafka front end: framing, versions, sessions, handlers, error codes.
+//! The Kafka protocol front end.
 //!
-//! A frame goes listener → connection → header → API table row → guard and admission → handler. A
-//! handler decodes, calls a use case of `broker` and encodes; it holds no state, does no I/O and takes no lock of the
-//! engine's. Its effect has happened when it returns; its reply may come later ([`Outcome`]).
+//! A request passes through these modules in order:
+//!
+//! 1. `network` reads the frame, parses the header and finds the API in `api_table`.
+//! 2. `admission` validates the body with `guard` and reserves the memory to decode it.
+//! 3. The API's handler in `apis` decodes the body with `codec` and calls the connection's
+//!    `broker::Session`.
+//! 4. The handler encodes the response, through `responses` if it can be large, and returns an
+//!    [`Outcome`]. `network` sends the responses of a connection in request order.
+//!
+//! `client` is the Kafka client that the command line tools use.
 
 mod admission;
-pub mod api_page;
 pub mod api_table;
-pub mod apis;
+mod apis;
 pub mod client;
 pub mod codec;
-pub mod errors;
+mod compat;
 pub mod guard;
 mod handler;
 pub mod network;
+mod request;
 mod responses;
-pub mod wire;
 
-pub use self::apis as handlers;
-pub use errors::ErrorCode;
-pub use handler::{Disconnect, Effect, Outcome, Peer, Pending, Request, Response, ResponsePart};
+#[doc(hidden)]
+pub use self::compat::{api_page, errors, handlers, wire};
+pub use self::handler::{
+    Disconnect, Effect, Outcome, Peer, Pending, Request, Response, ResponsePart,
+};
+pub use crate::types::error_code::ErrorCode;

@@ -100,6 +100,6 @@ const NAMES: [&str; 93] = [
 pub(super) const API_SLOTS: usize = NAMES.len() + 1;
 
 /// The name of an API, `Unknown` for keys beyond the table.
-pub(super) fn api_name(slot: usize) -> &'static str {
+pub(crate) fn api_name(slot: usize) -> &'static str {
     NAMES.get(slot).copied().unwrap_or("Unknown")
 }

@@ -12,6 +12,8 @@ mod metrics;
 #[cfg(test)]
 mod tests;
 
+#[cfg(test)]
+pub(crate) use api_names::api_name;
 pub use health::{Health, OfflineDirectory, Phase};
 pub(crate) use log_interval::LogInterval;
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};

@@ -3,6 +3,7 @@
 //! Every quantity that Kafka sends as a bare integer has its own type here, so that an offset cannot be passed where an
 //! epoch is meant. Nothing in this module does I/O, reads a clock or imports another module of the crate.
 
+pub(crate) mod error_code;
 mod ids;
 mod names;
 mod numbers;

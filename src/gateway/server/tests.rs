@@ -2,8 +2,10 @@
 
 use axum::routing::get;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
 
 use super::*;
+use crate::env::SystemClock;
 
 /// So short that a test need not wait, so long that a busy machine does not trip over it.
 const SHORT: Duration = Duration::from_millis(300);
@@ -30,7 +32,7 @@ async fn serve_with(limits: Limits) -> Gateway {
         .route("/large", get(|| async { "x".repeat(LARGE) }))
         .route("/scrape", get(scrape));
     let bound = BoundGateway::bind("127.0.0.1:0").await.expect("a free port");
-    bound.serve_routes(router, limits)
+    bound.serve_routes(router, limits, Arc::new(SystemClock::default()))
 }
 
 async fn send(gateway: &Gateway, bytes: &[u8]) -> TcpStream {

@@ -1,10 +1,17 @@
 //! The one table of APIs: it decides what is served, and the ApiVersions answer and `docs/apis.md` are generated from it.
 
+pub(super) mod page;
+mod rows;
+
 use std::ops::RangeInclusive;
 
-use super::apis as handlers;
-use super::guard::{self, Field};
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+
+pub use self::rows::APIS;
+use super::apis;
+use super::guard::Field;
 use super::handler::{Outcome, Request};
+use super::request::Handler;
 
 /// One API of the protocol that this broker serves.
 #[derive(Debug)]
@@ -66,488 +73,35 @@ pub const API_VERSIONS: i16 = 18;
 
 const FETCH: i16 = 1;
 
-/// Every API served, by key.
-pub static APIS: &[Api] = &[
-    Api {
-        key: 0,
-        name: "Produce",
-        versions: 3..=13,
-        advertised_from: 0,
-        flexible_from: 9,
-        access: Access::Authenticated,
-        throttle: Throttle::Produce,
-        body: Body::OwnReader,
-        handle: handlers::produce::handle,
-    },
-    Api {
-        key: 1,
-        name: "Fetch",
-        versions: 4..=18,
-        advertised_from: 4,
-        flexible_from: 12,
-        access: Access::Authenticated,
-        throttle: Throttle::Fetch,
-        body: Body::Guarded(guard::FETCH),
-        handle: handlers::fetch::handle,
-    },
-    Api {
-        key: 2,
-        name: "ListOffsets",
-        versions: 1..=11,
-        advertised_from: 1,
-        flexible_from: 6,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::LIST_OFFSETS),
-        handle: handlers::list_offsets::handle,
-    },
-    Api {
-        key: 3,
-        name: "Metadata",
-        versions: 0..=13,
-        advertised_from: 0,
-        flexible_from: 9,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::METADATA),
-        handle: handlers::metadata::handle,
-    },
-    Api {
-        key: 8,
-        name: "OffsetCommit",
-        versions: 2..=10,
-        advertised_from: 2,
-        flexible_from: 8,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::OFFSET_COMMIT),
-        handle: handlers::offset_commit::handle,
-    },
-    Api {
-        key: 9,
-        name: "OffsetFetch",
-        versions: 1..=10,
-        advertised_from: 1,
-        flexible_from: 6,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::OFFSET_FETCH),
-        handle: handlers::offset_fetch::handle,
-    },
-    Api {
-        key: 10,
-        name: "FindCoordinator",
-        versions: 0..=6,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::FIND_COORDINATOR),
-        handle: handlers::find_coordinator::handle,
-    },
-    Api {
-        key: 11,
-        name: "JoinGroup",
-        versions: 0..=9,
-        advertised_from: 0,
-        flexible_from: 6,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::JOIN_GROUP),
-        handle: handlers::join_group::handle,
-    },
-    Api {
-        key: 12,
-        name: "Heartbeat",
-        versions: 0..=4,
-        advertised_from: 0,
-        flexible_from: 4,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::HEARTBEAT),
-        handle: handlers::heartbeat::handle,
-    },
-    Api {
-        key: 13,
-        name: "LeaveGroup",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 4,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::LEAVE_GROUP),
-        handle: handlers::leave_group::handle,
-    },
-    Api {
-        key: 14,
-        name: "SyncGroup",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 4,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::SYNC_GROUP),
-        handle: handlers::sync_group::handle,
-    },
-    Api {
-        key: 15,
-        name: "DescribeGroups",
-        versions: 0..=6,
-        advertised_from: 0,
-        flexible_from: 5,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_GROUPS),
-        handle: handlers::describe_groups::handle,
-    },
-    Api {
-        key: 16,
-        name: "ListGroups",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::LIST_GROUPS),
-        handle: handlers::list_groups::handle,
-    },
-    Api {
-        key: 18,
-        name: "ApiVersions",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Anyone,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::API_VERSIONS),
-        handle: handlers::api_versions::handle,
-    },
-    Api {
-        key: 19,
-        name: "CreateTopics",
-        versions: 2..=7,
-        advertised_from: 2,
-        flexible_from: 5,
-        access: Access::Authenticated,
-        throttle: Throttle::Mutation,
-        body: Body::Guarded(guard::CREATE_TOPICS),
-        handle: handlers::create_topics::handle,
-    },
-    Api {
-        key: 20,
-        name: "DeleteTopics",
-        versions: 1..=6,
-        advertised_from: 1,
-        flexible_from: 4,
-        access: Access::Authenticated,
-        throttle: Throttle::Mutation,
-        body: Body::Guarded(guard::DELETE_TOPICS),
-        handle: handlers::delete_topics::handle,
-    },
-    Api {
-        key: 21,
-        name: "DeleteRecords",
-        versions: 0..=2,
-        advertised_from: 0,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DELETE_RECORDS),
-        handle: handlers::delete_records::handle,
-    },
-    Api {
-        key: 22,
-        name: "InitProducerId",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::INIT_PRODUCER_ID),
-        handle: handlers::init_producer_id::handle,
-    },
-    Api {
-        key: 23,
-        name: "OffsetForLeaderEpoch",
-        versions: 2..=4,
-        advertised_from: 2,
-        flexible_from: 4,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::OFFSET_FOR_LEADER_EPOCH),
-        handle: handlers::offset_for_leader_epoch::handle,
-    },
-    Api {
-        key: 24,
-        name: "AddPartitionsToTxn",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::ADD_PARTITIONS_TO_TXN),
-        handle: handlers::add_partitions_to_txn::handle,
-    },
-    Api {
-        key: 25,
-        name: "AddOffsetsToTxn",
-        versions: 0..=4,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::ADD_OFFSETS_TO_TXN),
-        handle: handlers::add_offsets_to_txn::handle,
-    },
-    Api {
-        key: 26,
-        name: "EndTxn",
-        versions: 0..=5,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::END_TXN),
-        handle: handlers::end_txn::handle,
-    },
-    Api {
-        key: 27,
-        name: "WriteTxnMarkers",
-        versions: 1..=2,
-        advertised_from: 1,
-        flexible_from: 1,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::WRITE_TXN_MARKERS),
-        handle: handlers::write_txn_markers::handle,
-    },
-    Api {
-        key: 28,
-        name: "TxnOffsetCommit",
-        versions: 0..=6,
-        advertised_from: 0,
-        flexible_from: 3,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::TXN_OFFSET_COMMIT),
-        handle: handlers::txn_offset_commit::handle,
-    },
-    Api {
-        key: 32,
-        name: "DescribeConfigs",
-        versions: 1..=4,
-        advertised_from: 1,
-        flexible_from: 4,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_CONFIGS),
-        handle: handlers::describe_configs::handle,
-    },
-    Api {
-        key: 33,
-        name: "AlterConfigs",
-        versions: 0..=2,
-        advertised_from: 0,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::ALTER_CONFIGS),
-        handle: handlers::alter_configs::handle,
-    },
-    Api {
-        key: 34,
-        name: "AlterReplicaLogDirs",
-        versions: 1..=2,
-        advertised_from: 1,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::ALTER_REPLICA_LOG_DIRS),
-        handle: handlers::alter_replica_log_dirs::handle,
-    },
-    Api {
-        key: 35,
-        name: "DescribeLogDirs",
-        versions: 1..=5,
-        advertised_from: 1,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_LOG_DIRS),
-        handle: handlers::describe_log_dirs::handle,
-    },
-    Api {
-        key: 37,
-        name: "CreatePartitions",
-        versions: 0..=3,
-        advertised_from: 0,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Mutation,
-        body: Body::Guarded(guard::CREATE_PARTITIONS),
-        handle: handlers::create_partitions::handle,
-    },
-    Api {
-        key: 42,
-        name: "DeleteGroups",
-        versions: 0..=3,
-        advertised_from: 0,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DELETE_GROUPS),
-        handle: handlers::delete_groups::handle,
-    },
-    Api {
-        key: 43,
-        name: "ElectLeaders",
-        versions: 0..=2,
-        advertised_from: 0,
-        flexible_from: 2,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::ELECT_LEADERS),
-        handle: handlers::elect_leaders::handle,
-    },
-    Api {
-        key: 44,
-        name: "IncrementalAlterConfigs",
-        versions: 0..=1,
-        advertised_from: 0,
-        flexible_from: 1,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::INCREMENTAL_ALTER_CONFIGS),
-        handle: handlers::incremental_alter_configs::handle,
-    },
-    Api {
-        key: 45,
-        name: "AlterPartitionReassignments",
-        versions: 0..=1,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::ALTER_PARTITION_REASSIGNMENTS),
-        handle: handlers::alter_partition_reassignments::handle,
-    },
-    Api {
-        key: 46,
-        name: "ListPartitionReassignments",
-        versions: 0..=0,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::LIST_PARTITION_REASSIGNMENTS),
-        handle: handlers::list_partition_reassignments::handle,
-    },
-    Api {
-        key: 47,
-        name: "OffsetDelete",
-        versions: 0..=0,
-        advertised_from: 0,
-        flexible_from: 1,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::OFFSET_DELETE),
-        handle: handlers::offset_delete::handle,
-    },
-    Api {
-        key: 60,
-        name: "DescribeCluster",
-        versions: 0..=2,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_CLUSTER),
-        handle: handlers::describe_cluster::handle,
-    },
-    Api {
-        key: 61,
-        name: "DescribeProducers",
-        versions: 0..=0,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_PRODUCERS),
-        handle: handlers::describe_producers::handle,
-    },
-    Api {
-        key: 65,
-        name: "DescribeTransactions",
-        versions: 0..=0,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_TRANSACTIONS),
-        handle: handlers::describe_transactions::handle,
-    },
-    Api {
-        key: 66,
-        name: "ListTransactions",
-        versions: 0..=2,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::LIST_TRANSACTIONS),
-        handle: handlers::list_transactions::handle,
-    },
-    Api {
-        key: 68,
-        name: "ConsumerGroupHeartbeat",
-        versions: 0..=1,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::CONSUMER_GROUP_HEARTBEAT),
-        handle: handlers::consumer_group_heartbeat::handle,
-    },
-    Api {
-        key: 69,
-        name: "ConsumerGroupDescribe",
-        versions: 0..=1,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::CONSUMER_GROUP_DESCRIBE),
-        handle: handlers::consumer_group_describe::handle,
-    },
-    Api {
-        key: 74,
-        name: "ListConfigResources",
-        versions: 0..=1,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::LIST_CONFIG_RESOURCES),
-        handle: handlers::list_config_resources::handle,
-    },
-    Api {
-        key: 75,
-        name: "DescribeTopicPartitions",
-        versions: 0..=0,
-        advertised_from: 0,
-        flexible_from: 0,
-        access: Access::Authenticated,
-        throttle: Throttle::Request,
-        body: Body::Guarded(guard::DESCRIBE_TOPIC_PARTITIONS),
-        handle: handlers::describe_topic_partitions::handle,
-    },
-];
+/// An API together with its handler.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    pub(crate) api: &'static Api,
+    pub(crate) handler: Handler,
+}
+
+impl Route {
+    /// The route of the API with this key, if the API is supported.
+    pub(crate) fn find(key: i16) -> Option<Self> {
+        let index = usize::from(*BY_KEY.get(usize::try_from(key).ok()?)?);
+        Some(Self { api: APIS.get(index)?, handler: rows::HANDLERS[index] })
+    }
+}
+
+/// The response to an ApiVersions request of an unsupported version (KIP-511).
+pub(crate) fn unsupported_api_versions() -> Outcome {
+    let api = Api::find(API_VERSIONS).expect("the table has a row for ApiVersions");
+    apis::api_versions::unsupported_version(api.advertised_range())
+}
+
+fn advertised_versions() -> Vec<ApiVersion> {
+    APIS.iter().map(Api::advertised_range).collect()
+}
 
 impl Api {
     /// The API with this key, if it is served.
     pub fn find(key: i16) -> Option<&'static Self> {
-        let index = *BY_KEY.get(usize::try_from(key).ok()?)?;
-        APIS.get(usize::from(index))
+        Route::find(key).map(|route| route.api)
     }
 
     /// True if a reply may wait for data that nobody has sent yet. Members that wait for others are answered when the broker
@@ -565,6 +119,13 @@ impl Api {
     /// answer before it knows what the broker speaks.
     pub const fn has_tagged_response_header(&self, version: i16) -> bool {
         self.key != API_VERSIONS && self.is_flexible(version)
+    }
+
+    fn advertised_range(&self) -> ApiVersion {
+        ApiVersion::default()
+            .with_api_key(self.key)
+            .with_min_version(self.advertised_from)
+            .with_max_version(*self.versions.end())
     }
 }
 
@@ -584,8 +145,8 @@ static BY_KEY: [u8; KEYS] = {
 
 #[cfg(test)]
 mod tests {
+    use super::page::markdown;
     use super::*;
-    use crate::kafka::api_page::markdown;
 
     #[test]
     fn rows_are_found_by_their_key_and_nothing_else_is() {
@@ -602,6 +163,13 @@ mod tests {
         assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
         for api in APIS {
             assert!(!api.versions.is_empty() && api.advertised_from <= *api.versions.start());
+        }
+    }
+
+    #[test]
+    fn metric_labels_are_the_names_of_kafkas_api_keys() {
+        for api in APIS {
+            assert_eq!(crate::observe::api_name(api.key as usize), api.name);
         }
     }
 

@@ -3,8 +3,6 @@
 //! Clients ask for one transaction, up to version 3. From version 4 on brokers ask for several, and may ask whether partitions
 //! were added before. Such a request is under the rules of transactions of version 2, as in Kafka, which advertises it too.
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -13,14 +11,13 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::shared::transactions;
-use super::shared::transactions::Codes;
-use crate::broker::topics::is_internal;
-use crate::broker::{BoxFuture, Broker};
-use crate::coordinator::transactions::{Partitions, TransactionCommand, TransactionReply};
+use super::shared::transactions::{self, Codes};
+use crate::broker::BoxFuture;
+use crate::broker::session::{MetadataView, Session, TxnPartitionError, TxnRequester};
+use crate::coordinator::transactions::Partitions;
+use crate::kafka::ErrorCode;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::Image;
 use crate::types::{PartitionIndex, TopicPartition, TransactionVersion};
 
 /// First version with several transactions.
@@ -29,27 +26,23 @@ const FENCED_FROM: i16 = 2;
 /// Only partitions that are looked for may be missing, and whoever looks for them knows the code.
 const ABORTABLE_FROM: i16 = SEVERAL_FROM;
 
-/// Answers an AddPartitionsToTxn request.
-pub fn handle(request: Request) -> Outcome {
-    let body: AddPartitionsToTxnRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: AddPartitionsToTxnRequest = request.decode()?;
+    let RequestContext { version, session, .. } = request;
     let transactions = if version < SEVERAL_FROM { vec![alone(body)] } else { body.transactions };
-    let image = broker.metadata.image();
+    let metadata = session.metadata();
     let mut asked = Vec::with_capacity(transactions.len());
     for transaction in transactions {
-        let codes = add(&broker, &image, &transaction, version);
+        let codes = add(&session, &metadata, &transaction, version);
         asked.push((transaction, codes));
     }
-    coordinators::later(version, async move {
+    Ok(coordinators::later(version, async move {
         let mut results = Vec::with_capacity(asked.len());
         for (transaction, codes) in asked {
             results.push(result(transaction, codes.await));
         }
         response(results, version)
-    })
+    }))
 }
 
 /// The transaction of a request of a client.
@@ -63,13 +56,14 @@ fn alone(body: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {
 
 /// The code of each partition, in order, once it is known. What asks the coordinator stands in its queue when this returns.
 fn add(
-    broker: &Arc<Broker>,
-    image: &Image,
+    session: &Session,
+    metadata: &MetadataView,
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
 ) -> BoxFuture<Vec<ErrorCode>> {
     let several = version >= SEVERAL_FROM;
-    let found = lookup(image, &transaction.topics, several);
+    let requester = if several { TxnRequester::Broker } else { TxnRequester::Client };
+    let found = lookup(metadata, &transaction.topics, requester);
     let count = found.len();
     if found.iter().any(Result::is_err) {
         // One is enough: nothing is added then.
@@ -87,48 +81,38 @@ fn add(
     };
     let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
     if several && transaction.verify_only {
-        return verify(broker, partitions, codes);
+        return verify(session, partitions, codes);
     }
-    let id = partitions.id.clone();
-    let command = TransactionCommand::AddPartitions(partitions);
-    let added = transactions::ask(broker, &id, command, codes, |reply| match reply {
-        TransactionReply::AddPartitions(added) => added,
-        other => transactions::unexpected(&other),
-    });
-    Box::pin(async move { vec![added.await.err().unwrap_or(ErrorCode::None); count] })
+    let added = session.add_partitions_to_txn(partitions);
+    Box::pin(
+        async move { vec![codes.translate(added.await).err().unwrap_or(ErrorCode::None); count] },
+    )
 }
 
-/// Internal topics are the brokers' own.
 fn lookup(
-    image: &Image,
+    metadata: &MetadataView,
     topics: &[AddPartitionsToTxnTopic],
-    is_broker: bool,
+    requester: TxnRequester,
 ) -> Vec<Result<TopicPartition, ErrorCode>> {
+    let code = |error| match error {
+        TxnPartitionError::InternalTopic => ErrorCode::TopicAuthorizationFailed,
+        TxnPartitionError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+    };
     let mut found = Vec::new();
-    for asked in topics {
-        let topic = image.topic(&asked.name);
-        let is_barred = !is_broker && is_internal(&asked.name);
-        found.extend(asked.partitions.iter().map(|&index| {
+    for topic in topics {
+        found.extend(topic.partitions.iter().map(|&index| {
             let partition = PartitionIndex::new(index);
-            match topic.filter(|topic| topic.partition(partition).is_some()) {
-                _ if is_barred => Err(ErrorCode::TopicAuthorizationFailed),
-                Some(topic) => Ok(TopicPartition { topic: topic.name.clone(), partition }),
-                None => Err(ErrorCode::UnknownTopicOrPartition),
-            }
+            metadata.partition_for_transaction(&topic.name, partition, requester).map_err(code)
         }));
     }
     found
 }
 
-fn verify(broker: &Arc<Broker>, partitions: Partitions, codes: Codes) -> BoxFuture<Vec<ErrorCode>> {
-    let (id, count) = (partitions.id.clone(), partitions.partitions.len());
-    let command = TransactionCommand::VerifyPartitions(partitions);
-    let verified = transactions::ask(broker, &id, command, codes, |reply| match reply {
-        TransactionReply::VerifyPartitions(verdicts) => Ok(verdicts),
-        other => transactions::unexpected(&other),
-    });
+fn verify(session: &Session, partitions: Partitions, codes: Codes) -> BoxFuture<Vec<ErrorCode>> {
+    let count = partitions.partitions.len();
+    let verified = session.verify_txn_partitions(partitions);
     Box::pin(async move {
-        match verified.await {
+        match codes.translate(verified.await) {
             Ok(verdicts) => {
                 let code = |verdict: Result<(), _>| {
                     verdict.err().map_or(ErrorCode::None, |error| codes.code(error))

@@ -4,27 +4,23 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::shared::config_changes;
-use super::shared::config_changes::{Asked, Told};
+use super::shared::config_changes::{self, Asked, Told};
 use crate::broker::configs::KeyChange;
+use crate::kafka::codec;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{Outcome, Request, codec};
 
-/// Answers an AlterConfigs request.
-pub fn handle(request: Request) -> Outcome {
-    let body: AlterConfigsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, body: frame, .. } = request;
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: AlterConfigsRequest = request.decode()?;
+    let RequestContext { version, session, body: frame, .. } = request;
     let bytes = blocking::bytes_like(frame.len());
     let mode = config_changes::mode(body.validate_only);
     let asked: Vec<Asked> = body.resources.iter().map(asked).collect();
-    blocking::serial_reply(broker, version, bytes, move |broker| {
-        let told = config_changes::make(broker, asked, mode);
+    Ok(blocking::serial_reply(session, version, bytes, move |session| {
+        let told = config_changes::make(session, asked, mode);
         let responses = told.into_iter().map(response).collect();
         AlterConfigsResponse::default().with_responses(responses)
-    })
+    }))
 }
 
 fn asked(resource: &AlterConfigsResource) -> Asked {

@@ -14,43 +14,39 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
 
-use super::shared::duplicates as repeats;
-use crate::broker::Broker;
+use super::shared::duplicates;
+use crate::broker::session::{MetadataView, Session, TopicRef};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::Image;
+use crate::kafka::{ErrorCode, codec};
 use crate::types::PartitionIndex;
 
-/// Answers an AlterPartitionReassignments request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: AlterPartitionReassignmentsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    repeats::merge_topics(
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: AlterPartitionReassignmentsRequest = request.decode()?;
+    duplicates::merge_topics(
         &mut body.topics,
         |topic| topic.name.clone(),
         |topic| &mut topic.partitions,
         |partition| partition.partition_index,
     );
     let bytes = blocking::bytes_like(request.body.len());
-    blocking::later_reply(request.broker, request.version, bytes, move |broker| {
-        respond(broker, &body)
-    })
+    Ok(blocking::later_reply(request.session, request.version, bytes, move |session| {
+        respond(session, &body)
+    }))
 }
 
 fn respond(
-    broker: &Broker,
+    session: &Session,
     body: &AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     if body.topics.is_empty() {
         // Kafka looks at nothing then, and answers what an answer begins with.
         return AlterPartitionReassignmentsResponse::default();
     }
-    let image = broker.metadata.image();
+    let metadata = session.metadata();
     let topic = |topic: &ReassignableTopic| {
         let partitions = topic.partitions.iter();
-        let partitions = partitions.map(|asked| reassign(broker, &image, &topic.name, asked));
+        let partitions = partitions.map(|asked| reassign(session, &metadata, &topic.name, asked));
         ReassignableTopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
@@ -62,13 +58,13 @@ fn respond(
 }
 
 fn reassign(
-    broker: &Broker,
-    image: &Image,
+    session: &Session,
+    metadata: &MetadataView,
     topic: &str,
     asked: &ReassignablePartition,
 ) -> ReassignablePartitionResponse {
     let index = asked.partition_index;
-    let (code, message) = match verdict(broker, image, topic, asked) {
+    let (code, message) = match verdict(session, metadata, topic, asked) {
         Ok(()) => (ErrorCode::None, None),
         Err((code, message)) => (code, message),
     };
@@ -81,13 +77,13 @@ fn reassign(
 type Refusal = (ErrorCode, Option<String>);
 
 fn verdict(
-    broker: &Broker,
-    image: &Image,
+    session: &Session,
+    metadata: &MetadataView,
     topic: &str,
     asked: &ReassignablePartition,
 ) -> Result<(), Refusal> {
     let index = asked.partition_index;
-    let state = image.topic(topic).and_then(|topic| topic.partition(PartitionIndex::new(index)));
+    let state = metadata.partition_for_describe(TopicRef::Name(topic), PartitionIndex::new(index));
     let Some(state) = state else {
         let topic = codec::quoted(topic);
         let message =
@@ -97,7 +93,7 @@ fn verdict(
     let Some(replicas) = &asked.replicas else {
         return Err((ErrorCode::NoReassignmentInProgress, None));
     };
-    let node = broker.settings.node_id.get();
+    let node = session.node_id().get();
     if let Some(other) = replicas.iter().find(|id| id.0 != node) {
         let message = format!(
             "The manual partition assignment includes broker {}, but no such broker is registered.",

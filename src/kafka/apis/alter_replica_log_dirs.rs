@@ -4,33 +4,30 @@
 //! and remembered: the partition is put there if it comes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
-use crate::broker::{Broker, MoveRequestError};
+use crate::broker::MoveRequestError;
+use crate::broker::session::Session;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::types::{PartitionIndex, TopicName, TopicPartition};
+use crate::kafka::{ErrorCode, codec};
+use crate::types::{PartitionIndex, TopicName};
 
-/// Answers an AlterReplicaLogDirs request.
-pub fn handle(request: Request) -> Outcome {
-    let body: AlterReplicaLogDirsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let (version, broker) = (request.version, Arc::clone(&request.broker));
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: AlterReplicaLogDirsRequest = request.decode()?;
+    let (version, session) = (request.version, request.session.clone());
     let bytes = blocking::bytes_like(request.body.len());
-    blocking::serial_reply(broker, version, bytes, move |broker| respond(broker, &body))
+    Ok(blocking::serial_reply(session, version, bytes, move |session| respond(session, &body)))
 }
 
-fn respond(broker: &Broker, body: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+fn respond(session: &Session, body: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     let mut topics: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for ((topic, index), path) in destinations(body) {
-        let code = move_one(broker, topic, index, path);
+        let code = move_one(session, topic, index, path);
         let result = AlterReplicaLogDirPartitionResult::default()
             .with_partition_index(index)
             .with_error_code(code.number());
@@ -57,16 +54,20 @@ fn destinations(body: &AlterReplicaLogDirsRequest) -> BTreeMap<(&str, i32), &str
     destinations
 }
 
-fn move_one(broker: &Broker, topic: &str, index: i32, path: &str) -> ErrorCode {
-    let Ok(topic) = TopicName::new(topic) else { return code(&broker.refuse_move(topic, path)) };
-    let name = TopicPartition { topic, partition: PartitionIndex::new(index) };
-    match broker.move_partition(&name, path) {
-        Ok(()) => ErrorCode::None,
-        Err(error) => {
-            tracing::warn!(partition = %name, to = codec::quoted(path), %error, "the partition is not moved");
-            code(&error)
-        }
+fn move_one(session: &Session, topic: &str, index: i32, path: &str) -> ErrorCode {
+    let Err(error) = session.move_partition(topic, PartitionIndex::new(index), path) else {
+        return ErrorCode::None;
+    };
+    // An invalid topic name may be of any length, and is only reported to the client.
+    if TopicName::new(topic).is_ok() {
+        tracing::warn!(
+            partition = %format_args!("{topic}-{index}"),
+            log_dir = codec::quoted(path),
+            %error,
+            "rejected a request to move the partition to another log directory"
+        );
     }
+    code(&error)
 }
 
 fn code(error: &MoveRequestError) -> ErrorCode {

@@ -10,9 +10,9 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::{GROUP_VERSION, TRANSACTION_VERSION};
-use crate::kafka::api_table::{API_VERSIONS, APIS, Api};
 use crate::kafka::codec::{self, lift};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, guard};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, guard};
 use crate::types::BrokerId;
 
 /// A feature that is served, with the levels that are (Kafka's `Feature` and `MetadataVersion`).
@@ -36,24 +36,21 @@ const MIN_0_FROM: i16 = 4;
 /// First version that tells who asks.
 const CLIENT_NAMES_FROM: i16 = 3;
 
-/// Answers an ApiVersions request.
-pub fn handle(request: Request) -> Outcome {
+/// `apis` is the advertised version range of every API.
+pub(crate) fn handle(request: RequestContext, apis: Vec<ApiVersion>) -> HandlerResult {
     let version = request.version;
-    let (asked, target) = match read(&request) {
-        Ok(read) => read,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+    let (asked, target) = read(&request)?;
     let named = version >= CLIENT_NAMES_FROM;
     if named && !(is_name(&asked.client_software_name) && is_name(&asked.client_software_version)) {
-        return lift::reply(&failed(ErrorCode::InvalidRequest), version);
+        return Ok(lift::reply(&failed(ErrorCode::InvalidRequest), version));
     }
-    let broker = &request.broker;
-    let misrouted = target.refusal(&broker.metadata.image().cluster_id, broker.settings.node_id);
+    let session = &request.session;
+    let misrouted = target.refusal(session.metadata().cluster_id(), session.node_id());
     if let Some(refusal) = misrouted {
-        return lift::reply(&failed(refusal), version);
+        return Ok(lift::reply(&failed(refusal), version));
     }
-    let response = ApiVersionsResponse::default().with_api_keys(APIS.iter().map(entry).collect());
-    lift::reply(&with_features(response, &request), version)
+    let response = ApiVersionsResponse::default().with_api_keys(apis);
+    Ok(lift::reply(&with_features(response, &request), version))
 }
 
 /// Which node of which cluster a client means to talk to (version 5): addresses may have been given to another one.
@@ -79,8 +76,9 @@ impl Target {
     }
 }
 
-fn read(request: &Request) -> Result<(ApiVersionsRequest, Target), Disconnect> {
-    let (asked, mut new_fields) = lift::request(request, guard::API_VERSIONS)?;
+fn read(request: &RequestContext) -> Result<(ApiVersionsRequest, Target), Disconnect> {
+    let (asked, mut new_fields) =
+        lift::body(request.body.clone(), request.version, guard::API_VERSIONS)?;
     let cluster_id = new_fields.next(|reader| Ok(reader.nullable_text()?.map(str::to_owned)))?;
     let node_id = new_fields.next(|reader| reader.int32())?;
     let target =
@@ -90,26 +88,17 @@ fn read(request: &Request) -> Result<(ApiVersionsRequest, Target), Disconnect> {
 
 /// The answer to a version that is not served: version 0, so that every client can read it, with the versions of this one
 /// API, so that it knows what to ask with (KIP-511).
-pub fn unsupported_version() -> Outcome {
-    let own = APIS.iter().filter(|api| api.key == API_VERSIONS).map(entry).collect();
-    codec::reply(&failed(ErrorCode::UnsupportedVersion).with_api_keys(own), 0)
+pub(crate) fn unsupported_version(own_range: ApiVersion) -> Outcome {
+    codec::reply(&failed(ErrorCode::UnsupportedVersion).with_api_keys(vec![own_range]), 0)
 }
 
 fn failed(error: ErrorCode) -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_error_code(error.number())
 }
 
-fn entry(api: &Api) -> ApiVersion {
-    ApiVersion::default()
-        .with_api_key(api.key)
-        .with_min_version(api.advertised_from)
-        .with_max_version(*api.versions.end())
-}
-
-fn with_features(response: ApiVersionsResponse, request: &Request) -> ApiVersionsResponse {
-    let image = request.broker.metadata.image();
-    let finalized = image.finalized_features();
-    let mut response = response.with_finalized_features_epoch(image.finalized_features_epoch());
+fn with_features(response: ApiVersionsResponse, request: &RequestContext) -> ApiVersionsResponse {
+    let (finalized, epoch) = request.session.metadata().finalized_features();
+    let mut response = response.with_finalized_features_epoch(epoch);
     for feature in &FEATURES {
         let level = finalized.get(feature.name).copied();
         if feature.min > 0 || request.version >= MIN_0_FROM {

@@ -4,22 +4,17 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 
 use super::shared::groups;
 use crate::coordinator::groups::GroupCommand;
+use crate::kafka::ErrorCode;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
 
-/// Answers a ConsumerGroupHeartbeat request.
-pub fn handle(request: Request) -> Outcome {
-    let body: ConsumerGroupHeartbeatRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    if !request.broker.serves_consumer_protocol() {
-        return codec::reply(&failed(ErrorCode::UnsupportedVersion), request.version);
-    }
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: ConsumerGroupHeartbeatRequest = request.decode()?;
+
     let group = body.group_id.clone();
     let command = GroupCommand::ConsumerHeartbeat(groups::call(&request, body));
-    let heard = groups::ask(&request.broker, &group, command);
-    coordinators::later(request.version, async move { heard.await.unwrap_or_else(failed) })
+    let heard = groups::send(&request.session, &group, command);
+    Ok(coordinators::later(request.version, async move { heard.await.unwrap_or_else(failed) }))
 }
 
 fn failed(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {

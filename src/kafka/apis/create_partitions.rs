@@ -9,26 +9,23 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use crate::broker::topics::{
     CreatePartitions, GrowTopicError, GrowTopicOutcome, Mode, TopicGrowth,
 };
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::{ErrorCode, codec};
 use crate::types::BrokerId;
 
-/// Answers a CreatePartitions request.
-pub fn handle(request: Request) -> Outcome {
-    let body: CreatePartitionsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, body: frame, .. } = request;
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: CreatePartitionsRequest = request.decode()?;
+    let RequestContext { version, session, body: frame, .. } = request;
     let bytes = blocking::bytes_like(frame.len());
     let wanted = CreatePartitions {
         mode: if body.validate_only { Mode::ValidateOnly } else { Mode::Apply },
         topics: body.topics.iter().map(growth).collect(),
     };
-    blocking::serial_reply(broker, version, bytes, move |broker| {
-        let results = broker.create_partitions(wanted).into_iter().map(result).collect();
+    Ok(blocking::serial_reply(session, version, bytes, move |session| {
+        let results = session.create_partitions(wanted).into_iter().map(result).collect();
         CreatePartitionsResponse::default().with_results(results)
-    })
+    }))
 }
 
 fn growth(topic: &CreatePartitionsTopic) -> TopicGrowth {

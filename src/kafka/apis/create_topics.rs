@@ -8,14 +8,14 @@ use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 
-use crate::broker::Broker;
-use crate::broker::configs::BrokerConfigs;
+use crate::broker::session::Session;
 use crate::broker::topics::{
     Assignment, CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, Mode, TopicSpec,
 };
 use crate::config::DescribedConfig;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, codec};
+use crate::kafka::{Disconnect, ErrorCode, Response, codec};
 use crate::types::{BrokerId, PartitionIndex};
 
 /// What a topic takes in the answer, with its configs.
@@ -24,24 +24,20 @@ const TOPIC_BYTES: usize = 2 * 1024;
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 5;
 
-/// Answers a CreateTopics request.
-pub fn handle(request: Request) -> Outcome {
-    let body: CreateTopicsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: CreateTopicsRequest = request.decode()?;
+    let RequestContext { version, session, .. } = request;
     // Older versions show no configs, so their response is no larger than the request.
     let bytes = if version >= FLEXIBLE_FROM { body.topics.len() * TOPIC_BYTES } else { 0 };
-    if oversized::refuses(&broker, "CreateTopics", bytes) {
+    if oversized::refuses(&session, "CreateTopics", bytes) {
         let refused = |number: usize, _| too_many(&body.topics[number]);
-        return codec::encode_list(version, FLEXIBLE_FROM, body.topics.len(), refused).into();
+        return Ok(codec::encode_list(version, FLEXIBLE_FROM, body.topics.len(), refused).into());
     }
     let wanted = CreateTopics {
         mode: if body.validate_only { Mode::ValidateOnly } else { Mode::Apply },
         topics: body.topics.iter().map(spec).collect(),
     };
-    blocking::serial(broker, bytes, move |broker| respond(broker, wanted, version))
+    Ok(blocking::serial(session, bytes, move |session| respond(session, wanted, version)))
 }
 
 fn too_many(topic: &CreatableTopic) -> CreatableTopicResult {
@@ -76,9 +72,9 @@ fn spec(topic: &CreatableTopic) -> TopicSpec {
 }
 
 /// The configs of each topic are told: of ten thousand topics in one request that is too much to hold but in encoded form.
-fn respond(broker: &Broker, wanted: CreateTopics, version: i16) -> Result<Response, Disconnect> {
-    let outcomes = broker.create_topics(wanted);
-    let configs = BrokerConfigs::at(&broker.settings, &broker.metadata.image());
+fn respond(session: &Session, wanted: CreateTopics, version: i16) -> Result<Response, Disconnect> {
+    let outcomes = session.create_topics(wanted);
+    let configs = session.created_topic_configs();
     codec::encode_list(version, FLEXIBLE_FROM, outcomes.len(), |number, _| {
         result(&outcomes[number], &configs, version)
     })
@@ -86,7 +82,7 @@ fn respond(broker: &Broker, wanted: CreateTopics, version: i16) -> Result<Respon
 
 fn result(
     outcome: &CreateTopicOutcome,
-    configs: &BrokerConfigs,
+    configs: &impl Fn(&CreatedTopic) -> Vec<DescribedConfig>,
     version: i16,
 ) -> CreatableTopicResult {
     let named = CreatableTopicResult::default().with_name(codec::topic_name(&outcome.name));
@@ -102,7 +98,7 @@ fn result(
 fn with_created(
     result: CreatableTopicResult,
     created: &CreatedTopic,
-    configs: &BrokerConfigs,
+    configs: &impl Fn(&CreatedTopic) -> Vec<DescribedConfig>,
     version: i16,
 ) -> CreatableTopicResult {
     let result = result.with_error_message(None);
@@ -114,7 +110,7 @@ fn with_created(
     result
         .with_num_partitions(created.partitions)
         .with_replication_factor(created.replication_factor)
-        .with_configs(Some(configs.of_topic(&created.overrides).iter().map(config).collect()))
+        .with_configs(Some(configs(created).iter().map(config).collect()))
 }
 
 fn config(described: &DescribedConfig) -> CreatableTopicConfigs {

@@ -8,33 +8,29 @@ use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 use super::shared::groups;
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::codec::lift::Raised;
-use crate::kafka::codec::{self, lift};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators::Asked;
-use crate::kafka::wire::Writer;
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, guard};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec, guard};
+use crate::types::wire::Writer;
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 2;
 
-/// Answers a DeleteGroups request.
-pub fn handle(request: Request) -> Outcome {
-    let body: DeleteGroupsRequest = match lift::request(&request, guard::DELETE_GROUPS) {
-        Ok((body, _)) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: DeleteGroupsRequest = request.decode_lifted(guard::DELETE_GROUPS)?;
     let doomed = unique(body.groups_names);
     let mut asked: Vec<Asked<DeletableGroupResult>> = Vec::with_capacity(doomed.len());
     for group in &doomed {
         let command = GroupCommand::DeleteGroup((&***group).into());
-        asked.push(groups::ask(&request.broker, group, command));
+        asked.push(groups::send(&request.session, group, command));
     }
-    Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Later(Box::pin(async move {
         let mut results = Vec::with_capacity(asked.len());
         for (group, asked) in doomed.into_iter().zip(asked) {
             results.push(asked.await.unwrap_or_else(failed).with_group_id(group));
         }
         respond(results, request.version)
-    }))
+    })))
 }
 
 fn respond(results: Vec<DeletableGroupResult>, version: i16) -> Result<Response, Disconnect> {

@@ -10,44 +10,38 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-use super::shared::duplicates as repeats;
-use crate::broker::{DeleteRecords, DeleteRecordsError, DeletedRecords};
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use super::shared::duplicates;
+use crate::broker::DeleteRecordsError;
+use crate::broker::session::{LeaderError, RecordDeletion};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{ErrorCode, Outcome, codec};
 use crate::types::{Offset, PartitionIndex};
 
-/// Answers a DeleteRecords request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: DeleteRecordsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
-    repeats::merge_topics(
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: DeleteRecordsRequest = request.decode()?;
+    let RequestContext { version, session, .. } = request;
+    duplicates::merge_topics(
         &mut body.topics,
         |topic| topic.name.clone(),
         |topic| &mut topic.partitions,
         |partition| partition.partition_index,
     );
-    let mut asked = Vec::new();
-    for topic in &body.topics {
-        asked.extend(topic.partitions.iter().map(|partition| DeleteRecords {
-            partition:
-                broker.find_by_name(&topic.name, PartitionIndex::new(partition.partition_index)),
+    let deletions = body.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| RecordDeletion {
+            topic: &topic.name,
+            partition: PartitionIndex::new(partition.partition_index),
             before: Offset::new(partition.offset),
-        }));
-    }
+        })
+    });
     let timeout = Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0));
+    let step = session.delete_records(deletions, timeout);
     let mut topics = body.topics;
     // Kafka's answer does not name them.
     topics.retain(|topic| !topic.partitions.is_empty());
-    let lack_leader: Vec<bool> = asked.iter().map(|one| one.partition.lacks_leader()).collect();
-    Outcome::of_step(broker.delete_records(asked, timeout), move |deleted: DeletedRecords| {
-        let to_code = |(result, lacks_leader): (Result<_, _>, bool)| {
-            if lacks_leader { Err(ErrorCode::NotLeaderOrFollower) } else { result.map_err(code) }
-        };
-        let deleted: Vec<_> = deleted.into_iter().zip(lack_leader).map(to_code).collect();
+    Ok(Outcome::of_step(step, move |deleted| {
+        let deleted: Vec<_> = deleted.into_iter().map(|result| result.map_err(code)).collect();
         codec::encode(&response(topics, &deleted), version)
-    })
+    }))
 }
 
 fn response(
@@ -75,7 +69,11 @@ fn partition(index: i32, result: &Result<Offset, ErrorCode>) -> DeleteRecordsPar
     }
 }
 
-fn code(error: DeleteRecordsError) -> ErrorCode {
+fn code(error: LeaderError<DeleteRecordsError>) -> ErrorCode {
+    let error = match error {
+        LeaderError::NotLeader => return ErrorCode::NotLeaderOrFollower,
+        LeaderError::Failed(error) => error,
+    };
     match error {
         DeleteRecordsError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         DeleteRecordsError::InternalTopic => ErrorCode::InvalidTopicException,

@@ -6,24 +6,21 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::broker::topics::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::{ErrorCode, codec};
 use crate::types::Uuid;
 
-/// Answers a DeleteTopics request.
-pub fn handle(request: Request) -> Outcome {
-    let body: DeleteTopicsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, body: frame, .. } = request;
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: DeleteTopicsRequest = request.decode()?;
+    let RequestContext { version, session, body: frame, .. } = request;
     let bytes = blocking::bytes_like(frame.len());
     let doomed = doomed(&body);
-    blocking::serial_reply(broker, version, bytes, move |broker| {
+    Ok(blocking::serial_reply(session, version, bytes, move |session| {
         let results =
-            broker.delete_topics(doomed).into_iter().map(|outcome| result(outcome, version));
+            session.delete_topics(doomed).into_iter().map(|outcome| result(outcome, version));
         DeleteTopicsResponse::default().with_responses(results.collect())
-    })
+    }))
 }
 
 /// Names alone before version 6.

@@ -3,18 +3,16 @@
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::broker::cluster::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED};
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::broker::cluster::OPERATIONS_NOT_ASKED;
+use crate::broker::session::{Node, ResourceKind};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{ErrorCode, codec};
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Answers a DescribeCluster request.
-pub fn handle(request: Request) -> Outcome {
-    let body: DescribeClusterRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: DescribeClusterRequest = request.decode()?;
     let response = match body.endpoint_type {
         BROKERS => described(&request, &body),
         CONTROLLERS => refused(
@@ -26,26 +24,26 @@ pub fn handle(request: Request) -> Outcome {
             &format!("Unsupported endpoint type {other}"),
         ),
     };
-    codec::reply(&response, request.version)
+    Ok(codec::reply(&response, request.version))
 }
 
-fn described(request: &Request, body: &DescribeClusterRequest) -> DescribeClusterResponse {
-    let broker = &request.broker;
-    let endpoint = broker.endpoint(request.peer.listener);
+fn described(request: &RequestContext, body: &DescribeClusterRequest) -> DescribeClusterResponse {
+    let session = &request.session;
+    let Node { id, host, port, rack } = session.node();
     let node = DescribeClusterBroker::default()
-        .with_broker_id(codec::broker(broker.settings.node_id))
-        .with_host(codec::text(endpoint.host))
-        .with_port(i32::from(endpoint.port))
-        .with_rack(codec::optional_text(broker.settings.broker_rack.as_deref()));
+        .with_broker_id(codec::broker(id))
+        .with_host(codec::text(host))
+        .with_port(i32::from(port))
+        .with_rack(codec::optional_text(rack));
     let operations = if body.include_cluster_authorized_operations {
-        CLUSTER_OPERATIONS
+        session.authorized_operations(ResourceKind::Cluster)
     } else {
         OPERATIONS_NOT_ASKED
     };
     DescribeClusterResponse::default()
         .with_error_message(None)
-        .with_cluster_id(codec::text(&broker.metadata.image().cluster_id))
-        .with_controller_id(codec::broker(broker.settings.node_id))
+        .with_cluster_id(codec::text(session.metadata().cluster_id()))
+        .with_controller_id(codec::broker(session.node_id()))
         .with_brokers(vec![node])
         .with_cluster_authorized_operations(operations)
 }

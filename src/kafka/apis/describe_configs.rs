@@ -9,12 +9,13 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::shared::duplicates as repeats;
-use crate::broker::Broker;
+use super::shared::duplicates;
 use crate::broker::configs::{DescribeConfigError, ResourceName, ResourceToDescribe, ResourceType};
+use crate::broker::session::Session;
 use crate::config::{DescribedConfig, Kind, Synonym};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, codec};
+use crate::kafka::{Disconnect, ErrorCode, Response, codec};
 
 /// Topics that are described on the async thread, at about 50 microseconds each.
 const TOPICS_INLINE_MAX: usize = 2;
@@ -36,26 +37,22 @@ const UNKNOWN_TYPE: i8 = 0;
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 4;
 
-/// Answers a DescribeConfigs request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: DescribeConfigsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    repeats::remove(&mut body.resources, |asked| {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: DescribeConfigsRequest = request.decode()?;
+    duplicates::remove(&mut body.resources, |asked| {
         (asked.resource_type, asked.resource_name.clone(), asked.configuration_keys.clone())
     });
     if is_short(&body) {
-        return respond(&request.broker, &body, request.version).into();
+        return Ok(respond(&request.session, &body, request.version).into());
     }
     let version = request.version;
     let bytes: usize = body.resources.iter().map(bytes_of).sum();
-    let bytes = bytes.min(response_bytes_max(&request.broker) + BROKER_BYTES);
-    blocking::later(request.broker, bytes, move |broker| respond(broker, &body, version))
+    let bytes = bytes.min(response_bytes_max(&request.session) + BROKER_BYTES);
+    Ok(blocking::later(request.session, bytes, move |session| respond(session, &body, version)))
 }
 
-fn response_bytes_max(broker: &Broker) -> usize {
-    RESPONSE_BYTES_MAX.min(broker.answer_memory.limit_bytes())
+fn response_bytes_max(session: &Session) -> usize {
+    RESPONSE_BYTES_MAX.min(session.response_memory().limit_bytes())
 }
 
 fn is_short(body: &DescribeConfigsRequest) -> bool {
@@ -71,20 +68,20 @@ fn bytes_of(resource: &DescribeConfigsResource) -> usize {
 }
 
 fn respond(
-    broker: &Broker,
+    session: &Session,
     body: &DescribeConfigsRequest,
     version: i16,
 ) -> Result<Response, Disconnect> {
     let asked: Option<Vec<ResourceToDescribe>> = body.resources.iter().map(asked).collect();
-    let image = broker.metadata.image();
-    let (show, limit) = (Show::of(body, version), response_bytes_max(broker));
+    let metadata = session.metadata();
+    let (show, limit) = (Show::of(body, version), response_bytes_max(session));
     codec::encode_list(version, FLEXIBLE_FROM, body.resources.len(), |number, bytes_so_far| {
         let resource = &body.resources[number];
         match &asked {
-            Some(_) if oversized::exceeds(broker, "DescribeConfigs", bytes_so_far, limit) => {
+            Some(_) if oversized::exceeds(session, "DescribeConfigs", bytes_so_far, limit) => {
                 too_long(resource)
             }
-            Some(asked) => match broker.describe_configs(&image, &asked[number]) {
+            Some(asked) => match session.describe_configs(&metadata, &asked[number]) {
                 Ok(configs) => show.resource(resource, &configs),
                 Err(error) => failed(resource, &error),
             },

@@ -3,38 +3,36 @@
 //! Answers stand in the order of the request; Kafka sorts them by the partitions that keep them.
 //! A group that is named twice is answered once.
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
 
-use super::shared::{duplicates as repeats, groups};
-use crate::broker::cluster::GROUP_OPERATIONS;
-use crate::broker::{BoxFuture, Broker};
+use super::shared::{duplicates, groups};
+use crate::broker::BoxFuture;
+use crate::broker::session::{ResourceKind, Session};
 use crate::coordinator::groups::GroupCommand;
-use crate::kafka::responses::describe_list as long_list;
-use crate::kafka::responses::describe_list::{Entries, EntrySize};
+use crate::kafka::ErrorCode;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::describe_list::{self, Entries, EntrySize};
 use crate::kafka::responses::oversized;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
 
 /// First version that says in words why a group cannot be described.
 const MESSAGE_FROM: i16 = 6;
 
-/// Answers a DescribeGroups request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: DescribeGroupsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
-    repeats::remove(&mut body.groups, GroupId::clone);
-    let entries = Groups { version, with_operations: body.include_authorized_operations };
-    long_list::respond(&broker, version, entries, body.groups)
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: DescribeGroupsRequest = request.decode()?;
+    let RequestContext { version, session, .. } = request;
+    duplicates::remove(&mut body.groups, GroupId::clone);
+    let operations = body
+        .include_authorized_operations
+        .then(|| session.authorized_operations(ResourceKind::Group));
+    let entries = Groups { version, operations };
+    Ok(describe_list::respond(&session, version, entries, body.groups))
 }
 
 struct Groups {
     version: i16,
-    with_operations: bool,
+    /// The authorized operations to report, if the request wants them.
+    operations: Option<i32>,
 }
 
 impl Entries for Groups {
@@ -43,24 +41,24 @@ impl Entries for Groups {
     type Asked = GroupId;
     type Entry = DescribedGroup;
 
-    fn size(&self, broker: &Broker, group: &GroupId) -> EntrySize {
-        EntrySize { state_bytes: broker.group_state_bytes(group), rows: 0 }
+    fn size(&self, session: &Session, group: &GroupId) -> EntrySize {
+        EntrySize { state_bytes: session.group_state_bytes(group), rows: 0 }
     }
 
-    fn ask(&self, broker: &Arc<Broker>, group: &GroupId) -> BoxFuture<DescribedGroup> {
-        let Self { version, with_operations } = *self;
+    fn ask(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
+        let Self { version, operations } = *self;
         let group = group.clone();
         let command = GroupCommand::DescribeClassic { version, group: (&**group).into() };
-        let described = groups::ask(broker, &group, command);
+        let described = groups::send(session, &group, command);
         Box::pin(async move {
             let described = described.await.unwrap_or_else(failed).with_group_id(group);
-            shaped(described, with_operations, version)
+            shaped(described, operations, version)
         })
     }
 
     fn refuse(&self, group: GroupId) -> DescribedGroup {
         let refused = failed(oversized::CODE).with_group_id(group);
-        shaped(refused.with_error_message(Some(oversized::MESSAGE.into())), false, self.version)
+        shaped(refused.with_error_message(Some(oversized::MESSAGE.into())), None, self.version)
     }
 }
 
@@ -68,12 +66,14 @@ fn failed(code: ErrorCode) -> DescribedGroup {
     DescribedGroup::default().with_error_code(code.number())
 }
 
-fn shaped(mut group: DescribedGroup, with_operations: bool, version: i16) -> DescribedGroup {
+fn shaped(mut group: DescribedGroup, operations: Option<i32>, version: i16) -> DescribedGroup {
     if version < MESSAGE_FROM {
         group.error_message = None;
     }
-    if with_operations && group.error_code == 0 {
-        group.authorized_operations = GROUP_OPERATIONS;
+    if let Some(operations) = operations
+        && group.error_code == 0
+    {
+        group.authorized_operations = operations;
     }
     group
 }

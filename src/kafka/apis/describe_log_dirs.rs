@@ -6,21 +6,21 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
-use std::sync::Arc;
 
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use crate::broker::{Broker, DirectoryUsage, PartitionUsage};
+use crate::broker::DirectoryUsage;
+use crate::broker::session::Session;
 use crate::kafka::codec::lift::{self, Raised};
 use crate::kafka::codec::{self, LongList};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::wire::Writer;
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, guard};
-use crate::metadata::{Image, PartitionState};
-use crate::types::{BrokerId, TopicPartition};
+use crate::kafka::{Disconnect, ErrorCode, Response, guard};
+use crate::types::TopicPartition;
+use crate::types::wire::Writer;
 
 /// What a partition takes while an answer is made, encoded and not.
 const PARTITION_BYTES: usize = 320;
@@ -37,33 +37,27 @@ const NOT_CORDONED: u8 = 0;
 /// Kafka's `INVALID_OFFSET_LAG`.
 const UNKNOWN_LAG: i64 = -1;
 
-/// Answers a DescribeLogDirs request.
-pub fn handle(request: Request) -> Outcome {
-    let body: DescribeLogDirsRequest = match lift::request(&request, guard::DESCRIBE_LOG_DIRS) {
-        Ok((body, _)) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let (version, broker) = (request.version, Arc::clone(&request.broker));
-    let bytes = broker.metadata.image().partition_count * PARTITION_BYTES;
-    if body.topics.is_none() && oversized::refuses(&broker, "DescribeLogDirs", bytes) {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: DescribeLogDirsRequest = request.decode_lifted(guard::DESCRIBE_LOG_DIRS)?;
+    let (version, session) = (request.version, request.session.clone());
+    let bytes = session.metadata().partition_count() * PARTITION_BYTES;
+    if body.topics.is_none() && oversized::refuses(&session, "DescribeLogDirs", bytes) {
         let refused = |code| DescribeLogDirsResponse::default().with_error_code(code);
         let known = lift::generated::<DescribeLogDirsResponse>(version);
-        return oversized::reply(version >= ERROR_OF_ALL_FROM, known, refused);
+        return Ok(oversized::reply(version >= ERROR_OF_ALL_FROM, known, refused));
     }
-    blocking::later(broker, bytes, move |broker| respond(broker, &body, version))
+    Ok(blocking::later(session, bytes, move |session| respond(session, &body, version)))
 }
 
 fn respond(
-    broker: &Broker,
+    session: &Session,
     body: &DescribeLogDirsRequest,
     version: i16,
 ) -> Result<Response, Disconnect> {
-    let image = broker.metadata.image();
     let asked = Asked::of(body);
-    let mut directories = broker.directory_usage();
-    add_unwritten(&mut directories, &image, broker.settings.node_id, &asked);
-    let usable = directories.iter().map(|usage| result(usage, &asked, version));
-    let failed = broker.partitions.placement().failed().iter().map(|failed| offline(&failed.path));
+    let directories = session.describe_log_dirs(|partition| asked.contains(partition));
+    let usable = directories.iter().map(|usage| result(usage, version));
+    let failed = session.failed_log_dirs().map(offline);
     let results: Vec<DescribeLogDirsResult> = usable.chain(failed).collect();
     encode(results, version)
 }
@@ -103,55 +97,13 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// Adds the partitions of the image that no directory holds.
-fn add_unwritten(
-    directories: &mut [DirectoryUsage],
-    image: &Image,
-    node: BrokerId,
-    asked: &Asked<'_>,
-) {
-    if directories.is_empty() {
-        return;
-    }
-    let held: HashSet<TopicPartition> = directories
-        .iter()
-        .flat_map(|d| d.partitions.iter().map(|partition| partition.name.clone()))
-        .collect();
-    for topic in image.topics.values() {
-        for (state, index) in topic.partitions.iter().zip(0..) {
-            let partition = crate::types::PartitionIndex::new(index);
-            let name = TopicPartition { topic: topic.name.clone(), partition };
-            if asked.contains(&name)
-                && !held.contains(&name)
-                && let Some(at) = home_of(directories, state, node)
-            {
-                let partition =
-                    PartitionUsage { name, bytes: 0, copy_lag: Some(0), is_future: false };
-                directories[at].partitions.push(partition);
-            }
-        }
-    }
-}
-
-/// The directory that the metadata names, or the first one if it names none.
-fn home_of(
-    directories: &[DirectoryUsage],
-    state: &PartitionState,
-    node: BrokerId,
-) -> Option<usize> {
-    match state.directory_of(node) {
-        Some(id) => directories.iter().position(|usage| usage.id == id),
-        None => Some(0),
-    }
-}
-
-fn result(usage: &DirectoryUsage, asked: &Asked<'_>, version: i16) -> DescribeLogDirsResult {
+fn result(usage: &DirectoryUsage, version: i16) -> DescribeLogDirsResult {
     if usage.offline {
         return offline(&usage.path);
     }
     let result = DescribeLogDirsResult::default()
         .with_log_dir(codec::text(&usage.path.to_string_lossy()))
-        .with_topics(topics(usage, asked));
+        .with_topics(topics(usage));
     match usage.space {
         Some(space) if version >= 4 => result
             .with_total_bytes(signed(space.total_bytes))
@@ -168,9 +120,9 @@ fn offline(path: &Path) -> DescribeLogDirsResult {
         .with_error_code(ErrorCode::KafkaStorageError.number())
 }
 
-fn topics(usage: &DirectoryUsage, asked: &Asked<'_>) -> Vec<DescribeLogDirsTopic> {
+fn topics(usage: &DirectoryUsage) -> Vec<DescribeLogDirsTopic> {
     let mut by_topic: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for found in usage.partitions.iter().filter(|found| asked.contains(&found.name)) {
+    for found in &usage.partitions {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(found.name.partition.get())
             .with_partition_size(signed(found.bytes))

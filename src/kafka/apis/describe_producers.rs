@@ -11,43 +11,43 @@ use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeProducersResponse, ProducerId as WireProducerId,
 };
 
-use super::shared::duplicates as repeats;
-use crate::broker::{Broker, DescribeProducersError};
+use super::shared::duplicates;
+use crate::broker::DescribeProducersError;
+use crate::broker::session::{LeaderError, Session, TopicRef};
 use crate::env::Pool;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::{ErrorCode, codec};
 use crate::log::ActiveProducer;
 use crate::types::{Offset, PartitionIndex, TopicName};
 
 /// What a producer takes while the response is built, encoded and not.
 const PRODUCER_BYTES: usize = 128;
 
-/// Answers a DescribeProducers request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: DescribeProducersRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: DescribeProducersRequest = request.decode()?;
     let name = |topic: &TopicRequest| topic.name.clone();
-    repeats::merge_topics(&mut body.topics, name, |topic| &mut topic.partition_indexes, |i| *i);
+    duplicates::merge_topics(&mut body.topics, name, |topic| &mut topic.partition_indexes, |i| *i);
     // Without repeats, the response takes less than the state of all producers.
-    let bytes = request.broker.budget.pool(Pool::ProducerState).used_bytes();
-    let Request { version, broker, .. } = request;
-    blocking::later_reply(broker, version, bytes, move |broker| response(broker, body.topics))
+    let bytes = request.session.memory_pool(Pool::ProducerState).used_bytes();
+    let RequestContext { version, session, .. } = request;
+    Ok(blocking::later_reply(session, version, bytes, move |session| {
+        response(session, body.topics)
+    }))
 }
 
-fn response(broker: &Broker, topics: Vec<TopicRequest>) -> DescribeProducersResponse {
+fn response(session: &Session, topics: Vec<TopicRequest>) -> DescribeProducersResponse {
     let mut bytes = 0;
     let topics = topics.into_iter().map(|topic| {
-        let refusal = refusal(broker, &topic.name);
+        let refusal = refusal(session, &topic.name);
         let mut partitions = Vec::new();
         for &index in &topic.partition_indexes {
             let mut described = match &refusal {
                 Some((code, message)) => failed(index, *code, Some(message)),
-                None => partition(broker, &topic.name, index),
+                None => partition(session, &topic.name, index),
             };
             let more = described.active_producers.len() * PRODUCER_BYTES;
-            if oversized::refuses(broker, "DescribeProducers", bytes + more) {
+            if oversized::refuses(session, "DescribeProducers", bytes + more) {
                 described = failed(index, oversized::CODE, Some(oversized::MESSAGE));
             } else {
                 bytes += more;
@@ -60,7 +60,7 @@ fn response(broker: &Broker, topics: Vec<TopicRequest>) -> DescribeProducersResp
 }
 
 /// Why nothing is told of any partition of a topic.
-fn refusal(broker: &Broker, name: &str) -> Option<(ErrorCode, String)> {
+fn refusal(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
     if let Err(invalid) = TopicName::new(name) {
         let mut message = format!("Topic name is invalid: {invalid}");
         if codec::quoted(name) != name {
@@ -70,22 +70,25 @@ fn refusal(broker: &Broker, name: &str) -> Option<(ErrorCode, String)> {
         return Some((ErrorCode::InvalidTopicException, message));
     }
     let unknown = ErrorCode::UnknownTopicOrPartition;
-    broker.metadata.image().topic(name).is_none().then(|| (unknown, unknown.text().to_owned()))
+    session
+        .metadata()
+        .topic_for_describe(TopicRef::Name(name))
+        .is_none()
+        .then(|| (unknown, unknown.text().to_owned()))
 }
 
-fn partition(broker: &Broker, topic: &str, index: i32) -> PartitionResponse {
-    let found = broker.find_by_name(topic, PartitionIndex::new(index));
-    if found.lacks_leader() {
-        return failed(index, ErrorCode::NotLeaderOrFollower, None);
-    }
-    match broker.describe_producers(found) {
+fn partition(session: &Session, topic: &str, index: i32) -> PartitionResponse {
+    match session.describe_producers(topic, PartitionIndex::new(index)) {
         Ok(producers) => PartitionResponse::default()
             .with_partition_index(index)
             .with_active_producers(producers.iter().map(state).collect()),
-        Err(DescribeProducersError::UnknownPartition) => {
+        Err(LeaderError::NotLeader) => failed(index, ErrorCode::NotLeaderOrFollower, None),
+        Err(LeaderError::Failed(DescribeProducersError::UnknownPartition)) => {
             failed(index, ErrorCode::UnknownTopicOrPartition, None)
         }
-        Err(DescribeProducersError::Storage) => failed(index, ErrorCode::KafkaStorageError, None),
+        Err(LeaderError::Failed(DescribeProducersError::Storage)) => {
+            failed(index, ErrorCode::KafkaStorageError, None)
+        }
     }
 }
 

@@ -9,12 +9,13 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 };
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
-use crate::broker::Broker;
-use crate::broker::cluster::{LeaderState, TOPIC_OPERATIONS};
+use crate::broker::cluster::LeaderState;
+use crate::broker::session::{MetadataView, ResourceKind, Session, TopicRef};
 use crate::broker::topics::is_internal;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::{Image, PartitionState, Topic};
+use crate::kafka::{ErrorCode, codec};
+use crate::metadata::{PartitionState, Topic};
 use crate::types::TopicName;
 
 /// Topics or partitions that are gone through on the async thread; more go to the blocking pool.
@@ -23,29 +24,28 @@ const INLINE_MAX: usize = 300;
 /// What a topic or a partition takes while an answer is made, encoded and not.
 const ELEMENT_BYTES: usize = 640;
 
-/// Answers a DescribeTopicPartitions request.
-pub fn handle(request: Request) -> Outcome {
-    let body: DescribeTopicPartitionsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: DescribeTopicPartitionsRequest = request.decode()?;
     let page = Page {
-        image: request.broker.metadata.image(),
-        broker: std::sync::Arc::clone(&request.broker),
+        metadata: request.session.metadata(),
+        session: request.session.clone(),
         partitions_max: partitions_max(&request, &body),
     };
-    let topics = if body.topics.is_empty() { page.image.topics.len() } else { body.topics.len() };
-    let partitions = page.partitions_max.min(page.image.partition_count);
+    let topics =
+        if body.topics.is_empty() { page.metadata.topic_count() } else { body.topics.len() };
+    let partitions = page.partitions_max.min(page.metadata.partition_count());
     if topics.max(partitions) <= INLINE_MAX {
-        return codec::reply(&respond(&page, &body), request.version);
+        return Ok(codec::reply(&respond(&page, &body), request.version));
     }
     let bytes = (body.topics.len() + partitions) * ELEMENT_BYTES;
-    blocking::later_reply(request.broker, request.version, bytes, move |_| respond(&page, &body))
+    Ok(blocking::later_reply(request.session, request.version, bytes, move |_| {
+        respond(&page, &body)
+    }))
 }
 
-fn partitions_max(request: &Request, body: &DescribeTopicPartitionsRequest) -> usize {
+fn partitions_max(request: &RequestContext, body: &DescribeTopicPartitionsRequest) -> usize {
     let asked = usize::try_from(body.response_partition_limit).unwrap_or(0);
-    asked.min(request.broker.settings.max_request_partition_size_limit).max(1)
+    asked.min(request.session.partitions_per_page_max()).max(1)
 }
 
 fn respond(page: &Page, body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
@@ -86,8 +86,8 @@ fn refused(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResp
 
 /// What a page is made from.
 struct Page {
-    image: std::sync::Arc<Image>,
-    broker: std::sync::Arc<Broker>,
+    metadata: MetadataView,
+    session: Session,
     partitions_max: usize,
 }
 
@@ -104,8 +104,8 @@ impl Page {
                 return finished(topics, Some(cursor(name, 0)));
             }
             let first = if name == start.topic { start.partition } else { 0 };
-            let Some(topic) = self.image.topic(name) else {
-                topics.push(unknown(name));
+            let Some(topic) = self.metadata.topic_for_describe(TopicRef::Name(name)) else {
+                topics.push(unknown(name, self.operations()));
                 continue;
             };
             let told = self.topic(topic, first, room);
@@ -127,7 +127,12 @@ impl Page {
     ) -> BTreeSet<&'a str> {
         let reached = |name: &&str| *name >= start.topic;
         if body.topics.is_empty() {
-            return self.image.topics.keys().map(TopicName::as_str).filter(reached).collect();
+            return self
+                .metadata
+                .topics()
+                .map(|topic| topic.name.as_str())
+                .filter(reached)
+                .collect();
         }
         body.topics.iter().map(|topic| topic.name.as_str()).filter(reached).collect()
     }
@@ -146,7 +151,11 @@ impl Page {
             .with_partitions(
                 partitions.map(|(state, index)| self.partition(index, state)).collect(),
             )
-            .with_topic_authorized_operations(TOPIC_OPERATIONS)
+            .with_topic_authorized_operations(self.operations())
+    }
+
+    fn operations(&self) -> i32 {
+        self.session.authorized_operations(ResourceKind::Topic)
     }
 
     fn partition(
@@ -154,7 +163,7 @@ impl Page {
         index: i32,
         state: &PartitionState,
     ) -> DescribeTopicPartitionsResponsePartition {
-        let leadership = self.broker.leadership(state);
+        let leadership = self.session.leadership(state);
         let error = match leadership.state {
             LeaderState::Led => ErrorCode::None,
             LeaderState::NoLeader => ErrorCode::LeaderNotAvailable,
@@ -172,7 +181,7 @@ impl Page {
     }
 }
 
-fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
+fn unknown(name: &str, operations: i32) -> DescribeTopicPartitionsResponseTopic {
     let error = match TopicName::new(name) {
         Ok(_) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
@@ -181,7 +190,7 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
         .with_error_code(error.number())
         .with_name(Some(codec::topic_name(name)))
         .with_is_internal(is_internal(name))
-        .with_topic_authorized_operations(TOPIC_OPERATIONS)
+        .with_topic_authorized_operations(operations)
 }
 
 fn cursor(name: &str, partition: usize) -> Cursor {

@@ -3,37 +3,27 @@
 //! Deviation: what is named twice is answered once. A transaction may be in very many partitions, so a short request for the same
 //! one again and again would call for an answer without bounds.
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, ProducerId as WireProducerId,
     TransactionalId as WireTransactionalId,
 };
 
-use super::shared::duplicates as repeats;
-use super::shared::transactions;
+use super::shared::duplicates;
 use super::shared::transactions::{Codes, state_name};
-use crate::broker::{BoxFuture, Broker};
-use crate::coordinator::TransactionalId;
-use crate::coordinator::transactions::{
-    TransactionCommand, TransactionDescription, TransactionReply,
-};
-use crate::kafka::responses::coordinators::Asked;
-use crate::kafka::responses::describe_list as long_list;
-use crate::kafka::responses::describe_list::{Entries, EntrySize};
+use crate::broker::BoxFuture;
+use crate::broker::session::Session;
+use crate::coordinator::transactions::TransactionDescription;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::describe_list::{self, Entries, EntrySize};
 use crate::kafka::responses::oversized;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::{ErrorCode, codec};
 
-/// Answers a DescribeTransactions request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: DescribeTransactionsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
-    repeats::remove(&mut body.transactional_ids, WireTransactionalId::clone);
-    long_list::respond(&broker, version, Transactions, body.transactional_ids)
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: DescribeTransactionsRequest = request.decode()?;
+    let RequestContext { version, session, .. } = request;
+    duplicates::remove(&mut body.transactional_ids, WireTransactionalId::clone);
+    Ok(describe_list::respond(&session, version, Transactions, body.transactional_ids))
 }
 
 struct Transactions;
@@ -44,28 +34,20 @@ impl Entries for Transactions {
     type Asked = WireTransactionalId;
     type Entry = TransactionState;
 
-    fn size(&self, broker: &Broker, id: &WireTransactionalId) -> EntrySize {
-        EntrySize { state_bytes: broker.transaction_state_bytes(id), rows: 0 }
+    fn size(&self, session: &Session, id: &WireTransactionalId) -> EntrySize {
+        EntrySize { state_bytes: session.transaction_state_bytes(id), rows: 0 }
     }
 
-    fn ask(&self, broker: &Arc<Broker>, id: &WireTransactionalId) -> BoxFuture<TransactionState> {
-        let (described, id) = (ask(broker, id), id.clone());
-        Box::pin(async move { state(described.await).with_transactional_id(id) })
+    fn ask(&self, session: &Session, id: &WireTransactionalId) -> BoxFuture<TransactionState> {
+        let (described, id) = (session.describe_transaction(id), id.clone());
+        Box::pin(
+            async move { state(Codes::ALL.translate(described.await)).with_transactional_id(id) },
+        )
     }
 
     fn refuse(&self, id: WireTransactionalId) -> TransactionState {
         state(Err(oversized::CODE)).with_transactional_id(id)
     }
-}
-
-fn ask(broker: &Arc<Broker>, id: &str) -> Asked<TransactionDescription> {
-    let codes = Codes { fenced: true, abortable: true };
-    let id = TransactionalId::new(id);
-    let command = TransactionCommand::Describe(id.clone());
-    transactions::ask(broker, &id, command, codes, |reply| match reply {
-        TransactionReply::Describe(described) => described,
-        other => transactions::unexpected(&other),
-    })
 }
 
 fn state(described: Result<TransactionDescription, ErrorCode>) -> TransactionState {

@@ -2,18 +2,16 @@
 //!
 //! One node leads what it holds: an election is never needed, and none can help a partition that it does not hold.
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use super::shared::duplicates as repeats;
-use crate::broker::Broker;
+use super::shared::duplicates;
 use crate::broker::cluster::LeaderState;
+use crate::broker::session::{MetadataView, Session, TopicRef};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::Image;
+use crate::kafka::{ErrorCode, codec};
 use crate::types::PartitionIndex;
 
 const PREFERRED: i8 = 0;
@@ -25,52 +23,46 @@ const TOPICS_INLINE_MAX: usize = 1_000;
 /// What a topic or a partition takes while an answer is made, encoded and not.
 const ELEMENT_BYTES: usize = 256;
 
-/// Answers an ElectLeaders request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: ElectLeadersRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: ElectLeadersRequest = request.decode()?;
     if let Some(topics) = &mut body.topic_partitions {
         let name = |topic: &TopicPartitions| topic.topic.clone();
-        repeats::merge_topics(topics, name, |topic| &mut topic.partitions, |index| *index);
+        duplicates::merge_topics(topics, name, |topic| &mut topic.partitions, |index| *index);
     }
-    let image = request.broker.metadata.image();
-    let (version, broker) = (request.version, Arc::clone(&request.broker));
+    let metadata = request.session.metadata();
+    let (version, session) = (request.version, request.session.clone());
     let asked: usize = body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
-    let elements = asked.max(image.topics.len());
+    let elements = asked.max(metadata.topic_count());
     if elements <= TOPICS_INLINE_MAX {
-        return codec::reply(&respond(&body, &image, &broker, version), version);
+        return Ok(codec::reply(&respond(&body, &metadata, &session, version), version));
     }
     let bytes = elements * ELEMENT_BYTES;
-    if body.topic_partitions.is_none() && oversized::refuses(&broker, "ElectLeaders", bytes) {
-        return oversized::reply(version >= 1, version, |code| {
+    if body.topic_partitions.is_none() && oversized::refuses(&session, "ElectLeaders", bytes) {
+        return Ok(oversized::reply(version >= 1, version, |code| {
             ElectLeadersResponse::default().with_error_code(code)
-        });
+        }));
     }
-    blocking::later_reply(request.broker, version, bytes, move |_| {
-        respond(&body, &image, &broker, version)
-    })
+    Ok(blocking::later_reply(request.session, version, bytes, move |_| {
+        respond(&body, &metadata, &session, version)
+    }))
 }
 
 fn respond(
     body: &ElectLeadersRequest,
-    image: &Image,
-    broker: &Broker,
+    metadata: &MetadataView,
+    session: &Session,
     version: i16,
 ) -> ElectLeadersResponse {
     if !matches!(body.election_type, PREFERRED | UNCLEAN) {
         return refused(body, version);
     }
     let results = match &body.topic_partitions {
-        Some(asked) => asked.iter().map(|topic| of_topic(topic, image, broker)).collect(),
+        Some(asked) => asked.iter().map(|topic| of_topic(topic, metadata, session)).collect(),
         // Kafka names every topic, and of each only the partitions that an election was tried for.
         None => {
-            let mut names: Vec<&str> = image.topics.keys().map(|name| name.as_str()).collect();
-            names.sort_unstable();
-            let nothing =
-                |name| ReplicaElectionResult::default().with_topic(codec::topic_name(name));
-            names.into_iter().map(nothing).collect()
+            let topics = metadata.sorted_topics().into_iter();
+            let names = topics.map(|topic| codec::topic_name(topic.name.as_str()));
+            names.map(|name| ReplicaElectionResult::default().with_topic(name)).collect()
         }
     };
     ElectLeadersResponse::default().with_replica_election_results(results)
@@ -92,8 +84,13 @@ fn refused(body: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
     response
 }
 
-fn of_topic(asked: &TopicPartitions, image: &Image, broker: &Broker) -> ReplicaElectionResult {
-    let results = asked.partitions.iter().map(|&index| of_partition(asked, index, image, broker));
+fn of_topic(
+    asked: &TopicPartitions,
+    metadata: &MetadataView,
+    session: &Session,
+) -> ReplicaElectionResult {
+    let results =
+        asked.partitions.iter().map(|&index| of_partition(asked, index, metadata, session));
     ReplicaElectionResult::default()
         .with_topic(asked.topic.clone())
         .with_partition_result(results.collect())
@@ -102,19 +99,19 @@ fn of_topic(asked: &TopicPartitions, image: &Image, broker: &Broker) -> ReplicaE
 fn of_partition(
     asked: &TopicPartitions,
     index: i32,
-    image: &Image,
-    broker: &Broker,
+    metadata: &MetadataView,
+    session: &Session,
 ) -> PartitionResult {
     let name = asked.topic.as_str();
     let unknown =
         |message: String| result(index, ErrorCode::UnknownTopicOrPartition, Some(&message));
-    let Some(topic) = image.topic(name) else {
+    let Some(topic) = metadata.topic_for_describe(TopicRef::Name(name)) else {
         return unknown(format!("No such topic as {}", codec::quoted(name)));
     };
     let Some(state) = topic.partition(PartitionIndex::new(index)) else {
         return unknown(format!("No such partition as {name}-{index}"));
     };
-    match broker.leadership(state).state {
+    match session.leadership(state).state {
         LeaderState::Led => {
             let code = ErrorCode::ElectionNotNeeded;
             result(index, code, Some("Leader election not needed for topic partition."))

@@ -4,11 +4,11 @@
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
-use super::shared::transactions;
-use super::shared::transactions::Codes;
-use crate::coordinator::transactions::{End, TransactionCommand, TransactionReply};
+use super::shared::transactions::{self, Codes};
+use crate::coordinator::transactions::End;
+use crate::kafka::ErrorCode;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
 use crate::types::{self, ProducerIdAndEpoch, TransactionVersion};
 
 const FENCED_FROM: i16 = 2;
@@ -16,21 +16,12 @@ const ABORTABLE_FROM: i16 = 4;
 /// First version of transactions of version 2.
 const VERSION_2_FROM: i16 = 5;
 
-/// Answers an EndTxn request.
-pub fn handle(request: Request) -> Outcome {
-    let body: EndTxnRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: EndTxnRequest = request.decode()?;
     let version = request.version;
-    let end = end(&body, version);
-    let (id, codes) = (end.id.clone(), Codes::of(version, FENCED_FROM, ABORTABLE_FROM));
-    let command = TransactionCommand::End(end);
-    let ended = transactions::ask(&request.broker, &id, command, codes, |reply| match reply {
-        TransactionReply::End(ended) => ended,
-        other => transactions::unexpected(&other),
-    });
-    coordinators::later(version, async move { response(ended.await, version) })
+    let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
+    let ended = request.session.end_txn(end(&body, version));
+    Ok(coordinators::later(version, async move { response(codes.translate(ended.await), version) }))
 }
 
 fn end(body: &EndTxnRequest, version: i16) -> End {

@@ -4,26 +4,25 @@
 //! There is one replica: no preferred one is ever named, and a request that claims to come from another is told that there is
 //! no such replica. A partition that is named twice is answered once, for the last position named.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition as AskedPartition;
 
-use super::shared::{duplicates as repeats, read_errors};
+use super::shared::{duplicates, read_errors};
 use crate::broker::fetch_sessions::{
-    Conditions, SessionAsk, SessionError, SessionPartition, SessionRequest, SessionTopic,
+    SessionAsk, SessionError, SessionPartition, SessionRequest, SessionTopic,
 };
-use crate::broker::{
-    AnswerPermit, Broker, Fetch, FetchError, Fetched, Lookup, Reader, SessionFetched,
-};
+use crate::broker::session::{FetchOptions, Node, Session};
+use crate::broker::{AnswerPermit, FetchError, Fetched, Reader, SessionFetched};
 use crate::env::Pool;
 use crate::kafka::codec::fetch::{
-    FetchHead, FetchPartition as Answered, FetchResponse, LeaderEndpoint,
+    FetchHead, FetchPartition as Answered, FetchResponse, GENERATED_TO, LeaderEndpoint,
 };
-use crate::kafka::codec::{LeaderIdAndEpoch, TopicKey};
+use crate::kafka::codec::{self, LeaderIdAndEpoch, TopicKey};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::offload;
-use crate::kafka::{ErrorCode, Outcome, Peer, Request, Response, codec};
+use crate::kafka::{ErrorCode, Outcome, Response};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
@@ -43,45 +42,36 @@ const PARTITIONS_INLINE_MAX: usize = 2_048;
 /// A response with more bytes than this beside its records is counted until it is sent.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
-/// Answers a Fetch request.
-pub fn handle(request: Request) -> Outcome {
-    let body = match codec::fetch::request(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let RequestContext { version, body, session, .. } = request;
+    let body: FetchRequest = codec::decode_body(body, version.min(GENERATED_TO))?;
+    let (reader, isolation) = (reader(&body), codec::isolation(body.isolation_level));
+    let fetch = match session.begin_fetch(session_request(&body, version), reader, isolation) {
+        Ok(fetch) => fetch,
+        Err(error) => return Ok(Outcome::Ready(refused(version, error))),
     };
-    let Request { version, broker, peer, .. } = request;
-    let now = broker.env.clock.monotonic();
-    let asked = session_request(&body, version);
-    let session = match broker.fetch_sessions.begin_under(asked, conditions(&broker, &body), now) {
-        Ok(session) => session,
-        Err(error) => return Outcome::Ready(refused(version, error)),
-    };
-    let is_unknown = |(partition, _): &(SessionPartition, SessionAsk)| {
-        matches!(find(&broker, partition), Lookup::Unknown)
-    };
-    let isolation = match codec::isolation(body.isolation_level) {
+    let all_unknown =
+        || fetch.partitions.iter().all(|(partition, _)| !session.exists_for_read(partition));
+    let isolation = match isolation {
         Some(isolation) => isolation,
-        // Kafka fails at it where it comes to reading.
-        None if session.partitions.iter().all(is_unknown) => Isolation::ReadUncommitted,
-        None => return Outcome::Ready(without_isolation(version, &body)),
+        // Kafka only fails on an invalid isolation level once it has a partition to read.
+        None if all_unknown() => Isolation::ReadUncommitted,
+        None => return Ok(Outcome::Ready(without_isolation(version, &body))),
     };
-    let limits = limits(&broker, &body, isolation);
-    let is_large = session.partitions.len() > PARTITIONS_INLINE_MAX;
-    let reply = Reply { version, reader: limits.reader, broker, peer };
+    let options = FetchOptions {
+        max_wait: Duration::from_millis(u64::try_from(body.max_wait_ms).unwrap_or(0)),
+        min_bytes: bytes(body.min_bytes),
+        max_bytes: bytes(body.max_bytes),
+        reader,
+        isolation,
+    };
+    let is_large = fetch.partitions.len() > PARTITIONS_INLINE_MAX;
+    let reply = Reply { version, reader, session };
     let read = move || {
-        let step = reply.broker.fetch_in_session(session, limits);
+        let step = reply.session.fetch(fetch, options);
         Outcome::of_step(step, move |fetched| Ok(reply.response(fetched)))
     };
-    if is_large { Outcome::Serial(Box::pin(offload::handle(read))) } else { read() }
-}
-
-fn conditions(broker: &Broker, body: &FetchRequest) -> Conditions {
-    let directories = broker.partitions.directories().iter();
-    Conditions {
-        isolation: codec::isolation(body.isolation_level),
-        reader: Some(reader(body)),
-        offline_directories: directories.filter(|directory| directory.is_offline()).count(),
-    }
+    Ok(if is_large { Outcome::Serial(Box::pin(offload::handle(read))) } else { read() })
 }
 
 fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
@@ -94,7 +84,11 @@ fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
             (key, session_ask(partition))
         }));
     }
-    repeats::merge(&mut asked, |(partition, _)| partition.clone(), |first, later| *first = later);
+    duplicates::merge(
+        &mut asked,
+        |(partition, _)| partition.clone(),
+        |first, later| *first = later,
+    );
     let mut forgotten = Vec::new();
     for topic in &body.forgotten_topics_data {
         let key = session_topic(version, &topic.topic, topic.topic_id.into_bytes());
@@ -154,19 +148,6 @@ fn without_isolation(version: i16, body: &FetchRequest) -> Response {
     response.finish()
 }
 
-/// The fetch without its partitions, which the session decides.
-fn limits(broker: &Broker, body: &FetchRequest, isolation: Isolation) -> Fetch {
-    let bytes_max = bytes(body.max_bytes.min(broker.settings.fetch_max_bytes));
-    Fetch {
-        wait: Duration::from_millis(u64::try_from(body.max_wait_ms).unwrap_or(0)),
-        bytes_min: bytes(body.min_bytes).min(bytes_max),
-        bytes_max,
-        reader: reader(body),
-        isolation,
-        partitions: Vec::new(),
-    }
-}
-
 /// Every negative id is a consumer's.
 fn reader(body: &FetchRequest) -> Reader {
     if body.replica_id.0 >= 0 || body.replica_state.replica_id.0 >= 0 {
@@ -179,13 +160,6 @@ fn reader(body: &FetchRequest) -> Reader {
 /// Negative sizes count as none.
 fn bytes(size: i32) -> usize {
     usize::try_from(size).unwrap_or(0)
-}
-
-fn find(broker: &Broker, partition: &SessionPartition) -> Lookup {
-    match &partition.topic {
-        SessionTopic::Name(name) => broker.find_by_name(name, partition.partition),
-        SessionTopic::Id(id) => broker.find_by_id(*id, partition.partition),
-    }
 }
 
 fn refused(version: i16, error: SessionError) -> Response {
@@ -202,8 +176,7 @@ fn refused(version: i16, error: SessionError) -> Response {
 struct Reply {
     version: i16,
     reader: Reader,
-    broker: Arc<Broker>,
-    peer: Arc<Peer>,
+    session: Session,
 }
 
 impl Reply {
@@ -216,7 +189,7 @@ impl Reply {
             return response;
         }
         // A short request in a large session has no permit of its own that could cover this.
-        let permit = self.broker.budget.pool(Pool::DecodedRequests).empty_permit();
+        let permit = self.session.memory_pool(Pool::DecodedRequests).empty_permit();
         response.covered_by(AnswerPermit::of(permit))
     }
 
@@ -269,30 +242,19 @@ impl Reply {
         if self.version < LEADER_FROM || !is_told {
             return None;
         }
-        let image = self.broker.metadata.image();
-        let topic = match &partition.topic {
-            SessionTopic::Name(name) => image.topic(name),
-            SessionTopic::Id(id) => image.topic_by_id(*id),
-        };
-        let epoch = topic?.partition(partition.partition)?.leader_epoch;
-        Some(LeaderIdAndEpoch { id: self.broker.settings.node_id, epoch })
+        let metadata = self.session.metadata();
+        let state = metadata.partition_for_describe((&partition.topic).into(), partition.partition);
+        let epoch = state?.leader_epoch;
+        Some(LeaderIdAndEpoch { id: self.session.node_id(), epoch })
     }
 
     fn endpoint(&self) -> LeaderEndpoint<'_> {
-        let endpoint = self.broker.endpoint(self.peer.listener);
-        LeaderEndpoint {
-            id: self.broker.settings.node_id,
-            host: endpoint.host,
-            port: i32::from(endpoint.port),
-            rack: self.broker.settings.broker_rack.as_deref(),
-        }
+        let Node { id, host, port, rack } = self.session.node();
+        LeaderEndpoint { id, host, port: i32::from(port), rack }
     }
 
     fn code(&self, error: FetchError, partition: &SessionPartition) -> ErrorCode {
-        let is_corrupt = || match find(&self.broker, partition) {
-            Lookup::Open(open) => open.read_failed_on_corruption(),
-            Lookup::Closed(_) | Lookup::Unknown => false,
-        };
+        let is_corrupt = || self.session.read_failed_on_corruption(partition);
         match (error, &partition.topic) {
             // As Kafka does. Clients report it, whereas they retry a storage error silently.
             (FetchError::Storage, _) if is_corrupt() => ErrorCode::CorruptMessage,
@@ -300,7 +262,7 @@ impl Reply {
                 ErrorCode::NotLeaderOrFollower
             }
             (FetchError::UnknownPartition, SessionTopic::Id(id))
-                if self.broker.metadata.image().topic_by_id(*id).is_none() =>
+                if !self.session.metadata().has_topic_id(*id) =>
             {
                 ErrorCode::UnknownTopicId
             }

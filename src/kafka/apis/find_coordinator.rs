@@ -8,9 +8,10 @@ use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::shared::duplicates as repeats;
+use super::shared::duplicates;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, codec};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -20,32 +21,28 @@ const SEVERAL_FROM: i16 = 4;
 /// First version with a message beside the code.
 const MESSAGE_FROM: i16 = 1;
 
-/// Answers a FindCoordinator request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: FindCoordinatorRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    repeats::remove(&mut body.coordinator_keys, StrBytes::clone);
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: FindCoordinatorRequest = request.decode()?;
+    duplicates::remove(&mut body.coordinator_keys, StrBytes::clone);
     let known = matches!(body.key_type, GROUP | TRANSACTION);
     // Nobody asks for a coordinator: no reason to make its topic.
     let nothing = request.version >= SEVERAL_FROM && body.coordinator_keys.is_empty();
     if !known || nothing {
         let code = if known { ErrorCode::None } else { ErrorCode::InvalidRequest };
-        return respond(&request, &body, code).into();
+        return Ok(respond(&request, &body, code).into());
     }
     let step = match body.key_type {
-        TRANSACTION => request.broker.ensure_transaction_topic(),
-        _ => request.broker.ensure_group_topic(),
+        TRANSACTION => request.session.find_transaction_coordinator(),
+        _ => request.session.find_group_coordinator(),
     };
-    Outcome::of_step(step, move |made| {
+    Ok(Outcome::of_step(step, move |made| {
         let code = made.map_or_else(|error| coordinators::code(&error), |()| ErrorCode::None);
         respond(&request, &body, code)
-    })
+    }))
 }
 
 fn respond(
-    request: &Request,
+    request: &RequestContext,
     body: &FindCoordinatorRequest,
     code: ErrorCode,
 ) -> Result<Response, Disconnect> {
@@ -70,14 +67,17 @@ struct Node {
 }
 
 impl Node {
-    fn of(request: &Request, code: ErrorCode) -> Self {
+    fn of(request: &RequestContext, code: ErrorCode) -> Self {
         if code.is_error() {
             return Self { code, id: BrokerId(-1), host: StrBytes::default(), port: -1 };
         }
-        let broker = &request.broker;
-        let endpoint = broker.endpoint(request.peer.listener);
-        let id = codec::broker(broker.settings.node_id);
-        Self { code, id, host: codec::text(endpoint.host), port: i32::from(endpoint.port) }
+        let node = request.session.node();
+        Self {
+            code,
+            id: codec::broker(node.id),
+            host: codec::text(node.host),
+            port: i32::from(node.port),
+        }
     }
 
     /// The message of success is the name of its code, as Kafka says it.

@@ -7,38 +7,33 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId,
 };
 
-use super::shared::transactions;
-use super::shared::transactions::Codes;
-use crate::broker::Step;
-use crate::coordinator::transactions::{InitProducer, TransactionCommand, TransactionReply};
-use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::MetadataError;
+use super::shared::transactions::{self, Codes};
+use crate::coordinator::transactions::InitProducer;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{ErrorCode, Outcome, codec};
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 const FENCED_FROM: i16 = 4;
 const ABORTABLE_FROM: i16 = 5;
 
-/// Answers an InitProducerId request.
-pub fn handle(request: Request) -> Outcome {
-    let body: InitProducerIdRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: InitProducerIdRequest = request.decode()?;
     let version = request.version;
     let Ok(current) = current(&body) else {
-        return codec::reply(&response(Err(ErrorCode::InvalidRequest)), version);
+        return Ok(codec::reply(&response(Err(ErrorCode::InvalidRequest)), version));
     };
-    match &body.transactional_id {
+    let step = match &body.transactional_id {
         Some(id) => {
             let (id, timeout_ms) = ((&***id).into(), body.transaction_timeout_ms);
-            transactional(request, InitProducer { id, timeout_ms, current, version })
+            let init = InitProducer { id, timeout_ms, current, version };
+            request.session.init_transactional_producer(init)
         }
-        None => Outcome::of_step(request.broker.next_producer_id(), move |id| {
-            let fresh = id.map(|id| ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(0) });
-            codec::encode(&response(fresh.map_err(|error| no_ids(&error))), version)
-        }),
-    }
+        None => request.session.init_idempotent_producer(),
+    };
+    let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
+    Ok(Outcome::of_step(step, move |result| {
+        codec::encode(&response(codes.translate(result)), version)
+    }))
 }
 
 /// What the producer believes to be: both of id and epoch, or neither.
@@ -49,36 +44,6 @@ fn current(body: &InitProducerIdRequest) -> Result<Option<ProducerIdAndEpoch>, E
         (false, false) => Ok(Some(claimed)),
         (true, false) | (false, true) => Err(ErrorCode::InvalidRequest),
     }
-}
-
-/// The coordinator cannot wait for an id, so one is made sure of first.
-fn transactional(request: Request, init: InitProducer) -> Outcome {
-    match request.broker.ensure_producer_ids() {
-        Step::Now(ensured) => ask(&request, init, ensured),
-        waits => Outcome::Serial(Box::pin(async move {
-            let ensured = waits.finish().await;
-            ask(&request, init, ensured)
-        })),
-    }
-}
-
-fn ask(request: &Request, init: InitProducer, ensured: Result<(), MetadataError>) -> Outcome {
-    let version = request.version;
-    if let Err(error) = ensured {
-        return codec::reply(&response(Err(no_ids(&error))), version);
-    }
-    let (id, codes) = (init.id.clone(), Codes::of(version, FENCED_FROM, ABORTABLE_FROM));
-    let command = TransactionCommand::InitProducer(init);
-    let told = transactions::ask(&request.broker, &id, command, codes, |reply| match reply {
-        TransactionReply::InitProducer(told) => told,
-        other => transactions::unexpected(&other),
-    });
-    coordinators::later(version, async move { response(told.await) })
-}
-
-fn no_ids(error: &MetadataError) -> ErrorCode {
-    tracing::error!(%error, "no producer ids can be allocated");
-    ErrorCode::CoordinatorNotAvailable
 }
 
 fn response(told: Result<ProducerIdAndEpoch, ErrorCode>) -> InitProducerIdResponse {

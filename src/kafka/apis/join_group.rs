@@ -5,8 +5,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::shared::groups;
 use crate::coordinator::groups::GroupCommand;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::{ErrorCode, codec};
 
 /// First version with a time-out of its own for the rebalance; before, it was the session's.
 const REBALANCE_TIMEOUT_FROM: i16 = 1;
@@ -14,24 +15,26 @@ const REBALANCE_TIMEOUT_FROM: i16 = 1;
 const NULL_PROTOCOL_FROM: i16 = 7;
 
 /// Answers a JoinGroup request, mostly when the other members have joined too.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: JoinGroupRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: JoinGroupRequest = request.decode()?;
     let version = request.version;
-    if body.group_id.is_empty() {
-        let refused = failed(ErrorCode::InvalidGroupId).with_member_id(body.member_id);
-        return codec::reply(&shaped(refused, version), version);
-    }
+
     if version < REBALANCE_TIMEOUT_FROM {
         body.rebalance_timeout_ms = body.session_timeout_ms;
     }
-    let group = body.group_id.clone();
+    let (group, member_id) = (body.group_id.clone(), body.member_id.clone());
     let command = GroupCommand::Join(groups::call(&request, body));
-    let joined = groups::ask(&request.broker, &group, command);
+    let joined = match groups::try_send(&request.session, &group, command) {
+        Ok(joined) => joined,
+        Err(code) => {
+            return Ok(codec::reply(
+                &shaped(failed(code).with_member_id(member_id), version),
+                version,
+            ));
+        }
+    };
     let response = async move { shaped(joined.await.unwrap_or_else(failed), version) };
-    coordinators::later_covered(&request.broker, version, response, members_len)
+    Ok(coordinators::later_covered(&request.session, version, response, members_len))
 }
 
 /// What the leader is told of the members, about: what they have said of themselves is that of the group.

@@ -5,29 +5,27 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::shared::groups;
 use crate::coordinator::groups::GroupCommand;
+use crate::kafka::ErrorCode;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
 
 /// First version in which several members may leave at once, each with a result of its own.
 const MEMBERS_FROM: i16 = 3;
 
-/// Answers a LeaveGroup request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: LeaveGroupRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: LeaveGroupRequest = request.decode()?;
     let version = request.version;
-    if body.group_id.is_empty() {
-        return codec::reply(&failed(ErrorCode::InvalidGroupId), version);
-    }
+
     if version < MEMBERS_FROM {
         body.members = vec![MemberIdentity::default().with_member_id(body.member_id.clone())];
     }
     let group = body.group_id.clone();
     let command = GroupCommand::Leave(groups::call(&request, body));
-    let left = groups::ask(&request.broker, &group, command);
-    coordinators::later(version, async move { shaped(left.await.unwrap_or_else(failed), version) })
+    let left = groups::send(&request.session, &group, command);
+    Ok(coordinators::later(
+        version,
+        async move { shaped(left.await.unwrap_or_else(failed), version) },
+    ))
 }
 
 fn failed(code: ErrorCode) -> LeaveGroupResponse {

@@ -6,9 +6,10 @@ use kafka_protocol::messages::list_config_resources_response::ConfigResource as 
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::broker::configs::ResourceType;
+use crate::broker::session::MetadataView;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::{ConfigResource, Image};
+use crate::kafka::{ErrorCode, codec};
 
 /// First version that names types of resources.
 const TYPES_FROM: i16 = 1;
@@ -28,29 +29,27 @@ const ALL: [ResourceType; 5] = [
     ResourceType::Topic,
 ];
 
-/// Answers a ListConfigResources request.
-pub fn handle(request: Request) -> Outcome {
-    let body: ListConfigResourcesRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: ListConfigResourcesRequest = request.decode()?;
     let version = request.version;
-    let image = request.broker.metadata.image();
-    let resources = image.topics.len() + image.configs.len();
+    let metadata = request.session.metadata();
+    let resources = metadata.config_resource_count();
     if resources <= RESOURCES_INLINE_MAX {
-        return codec::reply(&respond(&body, &image, version), version);
+        return Ok(codec::reply(&respond(&body, &metadata, version), version));
     }
     let bytes = resources * RESOURCE_BYTES;
-    if oversized::refuses(&request.broker, "ListConfigResources", bytes) {
+    if oversized::refuses(&request.session, "ListConfigResources", bytes) {
         let refused = |code| ListConfigResourcesResponse::default().with_error_code(code);
-        return oversized::reply(true, version, refused);
+        return Ok(oversized::reply(true, version, refused));
     }
-    blocking::later_reply(request.broker, version, bytes, move |_| respond(&body, &image, version))
+    Ok(blocking::later_reply(request.session, version, bytes, move |_| {
+        respond(&body, &metadata, version)
+    }))
 }
 
 fn respond(
     body: &ListConfigResourcesRequest,
-    image: &Image,
+    metadata: &MetadataView,
     version: i16,
 ) -> ListConfigResourcesResponse {
     let response = ListConfigResourcesResponse::default();
@@ -59,7 +58,7 @@ fn respond(
     };
     let wanted = ALL.into_iter().filter(|kind| types.contains(kind));
     let listed = wanted.flat_map(|kind| {
-        names(image, kind).into_iter().map(move |name| {
+        metadata.config_resources(kind).into_iter().map(move |name| {
             let code =
                 if version >= TYPES_FROM { kind.code() } else { Listed::default().resource_type };
             Listed::default().with_resource_name(codec::text(&name)).with_resource_type(code)
@@ -76,30 +75,5 @@ fn types(body: &ListConfigResourcesRequest, version: i16) -> Option<Vec<Resource
         (_, false) => {
             body.resource_types.iter().map(|code| ResourceType::from_code(*code)).collect()
         }
-    }
-}
-
-/// Names of the resources of one type: groups that have configs, whether or not they exist; every broker and topic.
-fn names(image: &Image, kind: ResourceType) -> Vec<String> {
-    let mut names: Vec<String> = match kind {
-        ResourceType::Group => image.configs.keys().filter_map(group).collect(),
-        ResourceType::ClientMetrics => Vec::new(),
-        ResourceType::BrokerLogger | ResourceType::Broker => {
-            image.brokers.keys().map(ToString::to_string).collect()
-        }
-        ResourceType::Topic => image.topics.keys().map(ToString::to_string).collect(),
-    };
-    names.sort_unstable();
-    names
-}
-
-fn group(resource: &ConfigResource) -> Option<String> {
-    match resource {
-        ConfigResource::Group(name) => Some(name.clone()),
-        ConfigResource::Topic(_)
-        | ConfigResource::Broker(_)
-        | ConfigResource::ClusterDefault
-        | ConfigResource::ClientMetrics(_)
-        | ConfigResource::Other { .. } => None,
     }
 }

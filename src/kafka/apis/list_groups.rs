@@ -5,18 +5,14 @@ use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::coordinator::groups::{GroupFilter, GroupSummary, Groups};
 use crate::coordinator::runtime::ShardView;
-use crate::kafka::responses::listing;
-use crate::kafka::responses::listing::Listing;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::listing::{self, Listing};
+use crate::kafka::{ErrorCode, Outcome};
 
-/// Answers a ListGroups request.
-pub fn handle(request: Request) -> Outcome {
-    let body: ListGroupsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: ListGroupsRequest = request.decode()?;
     let filter = GroupFilter::new(&body.states_filter, &body.types_filter);
-    Outcome::Serial(Box::pin(listing::respond(request.broker, request.version, filter)))
+    Ok(Outcome::Serial(Box::pin(listing::respond(request.session, request.version, filter))))
 }
 
 impl Listing for GroupFilter {

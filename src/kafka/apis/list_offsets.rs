@@ -12,9 +12,11 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 
 use super::shared::read_errors;
-use crate::broker::{Broker, FetchError, ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
+use crate::broker::session::{OffsetLookup, Session};
+use crate::broker::{FetchError, ListedOffset, ListedOffsets, OffsetQuery};
 use crate::kafka::codec::{self, lift};
-use crate::kafka::{ErrorCode, Outcome, Request, guard};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{ErrorCode, Outcome, guard};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, PartitionIndex, Timestamp};
 
@@ -24,13 +26,9 @@ const CONSUMER: i32 = -1;
 /// First version whose answers tell an epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
 
-/// Answers a ListOffsets request.
-pub fn handle(request: Request) -> Outcome {
-    let body: ListOffsetsRequest = match lift::request(&request, guard::LIST_OFFSETS) {
-        Ok((body, _)) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: ListOffsetsRequest = request.decode_lifted(guard::LIST_OFFSETS)?;
+    let RequestContext { version, session, .. } = request;
     let isolation = isolation(&body);
     let mut topics = body.topics;
     let (questions, refusals) = match isolation {
@@ -38,15 +36,15 @@ pub fn handle(request: Request) -> Outcome {
             let twice = take_out_repetition(&mut topics);
             // Kafka's answer does not name what nothing was asked about.
             topics.retain(|topic| !topic.partitions.is_empty());
-            questions(&broker, &topics, &twice, version)
+            questions(&session, &topics, &twice, version)
         }
         None => (Vec::new(), vec![Some(ErrorCode::UnknownServerError); partition_count(&topics)]),
     };
     let isolation = isolation.unwrap_or(Isolation::ReadUncommitted);
-    let ask = move || broker.list_offsets(questions, isolation);
-    Outcome::in_turn(ask, move |offsets| {
+    let ask = move || session.list_offsets(questions, isolation);
+    Ok(Outcome::in_turn(ask, move |offsets| {
         lift::encode(&Answers { version, offsets, refusals }.response(topics), version)
-    })
+    }))
 }
 
 /// Transactions are a matter of consumers. `None` for a level that there is not, upon which Kafka fails.
@@ -61,11 +59,11 @@ fn partition_count(topics: &[ListOffsetsTopic]) -> usize {
 
 /// One question for each partition that is asked properly; for the others, at their place, why not.
 fn questions(
-    broker: &Broker,
+    session: &Session,
     topics: &[ListOffsetsTopic],
     twice: &HashSet<(TopicName, i32)>,
     version: i16,
-) -> (Vec<OffsetQuestion>, Vec<Option<ErrorCode>>) {
+) -> (Vec<OffsetLookup>, Vec<Option<ErrorCode>>) {
     let (mut questions, mut refusals) = (Vec::new(), Vec::new());
     for topic in topics {
         for asked in &topic.partitions {
@@ -75,7 +73,7 @@ fn questions(
                 None => refusals.push(Some(ErrorCode::UnsupportedVersion)),
                 Some(query) => {
                     refusals.push(None);
-                    questions.push(question(broker, topic, asked, query));
+                    questions.push(question(session, topic, asked, query));
                 }
             }
         }
@@ -84,17 +82,13 @@ fn questions(
 }
 
 fn question(
-    broker: &Broker,
+    session: &Session,
     topic: &ListOffsetsTopic,
     asked: &ListOffsetsPartition,
     query: OffsetQuery,
-) -> OffsetQuestion {
+) -> OffsetLookup {
     let index = PartitionIndex::new(asked.partition_index);
-    OffsetQuestion {
-        partition: broker.find_by_name(&topic.name, index),
-        current_leader_epoch: LeaderEpoch::new(asked.current_leader_epoch),
-        query,
-    }
+    session.offset_lookup(&topic.name, index, LeaderEpoch::new(asked.current_leader_epoch), query)
 }
 
 /// Partitions that a request names more than once. They are answered once.

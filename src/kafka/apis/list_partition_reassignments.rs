@@ -9,10 +9,12 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
-use super::shared::duplicates as repeats;
+use super::shared::duplicates;
+use crate::broker::session::{MetadataView, TopicRef};
+use crate::kafka::codec;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
-use crate::kafka::{Outcome, Request, codec};
-use crate::metadata::{Image, PartitionState, Topic};
+use crate::metadata::{PartitionState, Topic};
 
 /// Partitions that are looked at on the async thread.
 const PARTITIONS_INLINE_MAX: usize = 2_000;
@@ -21,38 +23,36 @@ const PARTITIONS_INLINE_MAX: usize = 2_000;
 const MOVING_BYTES: usize = 256;
 const MOVING_SHARE: usize = 16;
 
-/// Answers a ListPartitionReassignments request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: ListPartitionReassignmentsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: ListPartitionReassignmentsRequest = request.decode()?;
     if let Some(topics) = &mut body.topics {
-        repeats::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
+        duplicates::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
         topics.iter_mut().for_each(|topic| topic.partition_indexes.sort_unstable());
     }
-    let image = request.broker.metadata.image();
-    if image.partition_count <= PARTITIONS_INLINE_MAX {
-        return codec::reply(&respond(&body, &image), request.version);
+    let metadata = request.session.metadata();
+    if metadata.partition_count() <= PARTITIONS_INLINE_MAX {
+        return Ok(codec::reply(&respond(&body, &metadata), request.version));
     }
-    let bytes = image.partition_count / MOVING_SHARE * MOVING_BYTES;
-    blocking::later_reply(request.broker, request.version, bytes, move |_| respond(&body, &image))
+    let bytes = metadata.partition_count() / MOVING_SHARE * MOVING_BYTES;
+    Ok(blocking::later_reply(request.session, request.version, bytes, move |_| {
+        respond(&body, &metadata)
+    }))
 }
 
 fn respond(
     body: &ListPartitionReassignmentsRequest,
-    image: &Image,
+    metadata: &MetadataView,
 ) -> ListPartitionReassignmentsResponse {
     let topics: Vec<OngoingTopicReassignment> = match &body.topics {
-        None => {
-            let mut all: Vec<&Topic> = image.topics.values().map(AsRef::as_ref).collect();
-            all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-            all.into_iter().filter_map(|topic| ongoing(topic, |_| true)).collect()
-        }
+        None => metadata
+            .sorted_topics()
+            .into_iter()
+            .filter_map(|topic| ongoing(topic, |_| true))
+            .collect(),
         Some(asked) => asked
             .iter()
             .filter_map(|asked| {
-                let topic = image.topic(asked.name.as_str())?;
+                let topic = metadata.topic_for_describe(TopicRef::Name(asked.name.as_str()))?;
                 ongoing(topic, |index| asked.partition_indexes.binary_search(&index).is_ok())
             })
             .collect(),

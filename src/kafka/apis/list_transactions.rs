@@ -16,28 +16,24 @@ use crate::broker::off_thread;
 use crate::coordinator::pattern::Pattern;
 use crate::coordinator::runtime::ShardView;
 use crate::coordinator::transactions::{ListFilter, Transactions, for_each_listed};
-use crate::kafka::responses::listing;
-use crate::kafka::responses::listing::Listing;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::listing::{self, Listing};
+use crate::kafka::{ErrorCode, Outcome, codec};
 use crate::types::ProducerId;
 
-/// Answers a ListTransactions request.
-pub fn handle(request: Request) -> Outcome {
-    let body: ListTransactionsRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { broker, version, .. } = request;
-    Outcome::Serial(Box::pin(async move {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: ListTransactionsRequest = request.decode()?;
+    let RequestContext { session, version, .. } = request;
+    Ok(Outcome::Serial(Box::pin(async move {
         match off_thread(move || Query::of(&body)).await {
             // An empty filter would ask for all.
             Ok(query) if !query.unknown_states.is_empty() && query.filter.states.is_empty() => {
                 codec::reply(&query.empty(None), version)
             }
-            Ok(query) => listing::respond(broker, version, query).await,
+            Ok(query) => listing::respond(session, version, query).await,
             Err(code) => codec::reply(&failed(code), version),
         }
-    }))
+    })))
 }
 
 struct Query {

@@ -5,7 +5,6 @@
 //! order of the request; Kafka puts topics that are not there last.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -14,14 +13,14 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
 use super::create_topics;
-use crate::broker::cluster::{
-    CLUSTER_OPERATIONS, LeaderState, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS,
-};
+use crate::broker::cluster::{LeaderState, OPERATIONS_NOT_ASKED};
+use crate::broker::session::{MetadataView, ResourceKind, TopicRef};
 use crate::broker::topics::{NotCreated, is_internal};
-use crate::kafka::codec::LongList;
+use crate::kafka::codec::{self, LongList};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response, codec};
-use crate::metadata::{Image, PartitionState, Topic};
+use crate::kafka::{Disconnect, ErrorCode, Response};
+use crate::metadata::{PartitionState, Topic};
 use crate::types::{TopicId, TopicName};
 
 /// Topics and partitions that are answered on the async thread. One takes about 0.3 microseconds, so this stays below a tenth of
@@ -43,44 +42,42 @@ const ERROR_OF_ALL_FROM: i16 = 13;
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 9;
 
-/// Answers a Metadata request.
-pub fn handle(request: Request) -> Outcome {
-    let body: MetadataRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: MetadataRequest = request.decode()?;
     let version = request.version;
     let has_null = || body.topics.iter().flatten().any(|topic| topic.name.is_none());
     if version < NULL_NAMES_FROM && has_null() || version == 0 && body.topics.is_none() {
-        return Outcome::Close(Disconnect("null where the version has none".to_owned()));
+        return Err(Disconnect("null where the version has none".to_owned()));
     }
     let asked = match Asked::of(&body, version) {
         Ok(asked) => asked,
-        Err(error) => return codec::reply(&refused(&body, version, error), version),
+        Err(error) => return Ok(codec::reply(&refused(&body, version, error), version)),
     };
-    let image = request.broker.metadata.image();
-    let size = asked.size(&image);
-    if oversized::refuses(&request.broker, "Metadata", size * ELEMENT_BYTES) {
+    let metadata = request.session.metadata();
+    let size = asked.size(&metadata);
+    if oversized::refuses(&request.session, "Metadata", size * ELEMENT_BYTES) {
         let has_code = version >= ERROR_OF_ALL_FROM || !matches!(asked, Asked::Everything);
-        return oversized::reply(has_code, version, |_| refused(&body, version, oversized::CODE));
+        return Ok(oversized::reply(has_code, version, |_| {
+            refused(&body, version, oversized::CODE)
+        }));
     }
-    if creates(&request, &body, &image, &asked) {
-        let broker = Arc::clone(&request.broker);
-        let partitions = usize::try_from(broker.in_force.get().num_partitions).unwrap_or(0);
+    if creates(&request, &body, &metadata, &asked) {
+        let session = request.session.clone();
+        let partitions = session.default_partition_count();
         let made = size.saturating_mul(1 + partitions);
-        return blocking::serial(broker, made.saturating_mul(ELEMENT_BYTES), move |broker| {
+        return Ok(blocking::serial(session, made.saturating_mul(ELEMENT_BYTES), move |session| {
             let names = named(&body);
-            let failed = broker.auto_create(names.iter().map(String::as_str));
-            respond(&request, &body, &broker.metadata.image(), failed)
-        });
+            let failed = session.auto_create_topics(names.iter().map(String::as_str));
+            respond(&request, &body, &session.metadata(), failed)
+        }));
     }
     if size <= INLINE_MAX {
-        return respond(&request, &body, &image, Vec::new()).into();
+        return Ok(respond(&request, &body, &metadata, Vec::new()).into());
     }
-    let broker = Arc::clone(&request.broker);
-    blocking::later(broker, size * ELEMENT_BYTES, move |_| {
-        respond(&request, &body, &image, Vec::new())
-    })
+    let session = request.session.clone();
+    Ok(blocking::later(session, size * ELEMENT_BYTES, move |_| {
+        respond(&request, &body, &metadata, Vec::new())
+    }))
 }
 
 /// What a request asks about.
@@ -115,13 +112,17 @@ impl<'a> Asked<'a> {
     }
 
     /// Topics and partitions that the answer will hold.
-    fn size(&self, image: &Image) -> usize {
-        let count =
-            |topic: Option<&Arc<Topic>>| topic.map_or(1, |topic| 1 + topic.partitions.len());
+    fn size(&self, metadata: &MetadataView) -> usize {
+        let count = |topic: Option<&Topic>| topic.map_or(1, |topic| 1 + topic.partitions.len());
         match self {
-            Self::Everything => image.partition_count + image.topics.len(),
-            Self::Names(names) => names.iter().map(|name| count(image.topic(name))).sum(),
-            Self::Ids(ids) => ids.iter().map(|id| count(image.topic_by_id(*id))).sum(),
+            Self::Everything => metadata.partition_count() + metadata.topic_count(),
+            Self::Names(names) => names
+                .iter()
+                .map(|name| count(metadata.topic_for_describe(TopicRef::Name(name))))
+                .sum(),
+            Self::Ids(ids) => {
+                ids.iter().map(|id| count(metadata.topic_for_describe(TopicRef::Id(*id)))).sum()
+            }
         }
     }
 }
@@ -136,11 +137,18 @@ fn unique<T: Copy + Eq + std::hash::Hash>(all: impl Iterator<Item = T>) -> Vec<T
 }
 
 /// True if topics come into being by this request.
-fn creates(request: &Request, body: &MetadataRequest, image: &Image, asked: &Asked<'_>) -> bool {
+fn creates(
+    request: &RequestContext,
+    body: &MetadataRequest,
+    metadata: &MetadataView,
+    asked: &Asked<'_>,
+) -> bool {
     // Before version 4 there was no way to say no; the decoder fills in "yes".
     body.allow_auto_topic_creation
         && match asked {
-            Asked::Names(names) => request.broker.would_auto_create(image, names.iter().copied()),
+            Asked::Names(names) => {
+                request.session.would_auto_create(metadata, names.iter().copied())
+            }
             Asked::Everything | Asked::Ids(_) => false,
         }
 }
@@ -166,31 +174,31 @@ fn refused(body: &MetadataRequest, version: i16, error: ErrorCode) -> MetadataRe
 }
 
 fn respond(
-    request: &Request,
+    request: &RequestContext,
     body: &MetadataRequest,
-    image: &Image,
+    metadata: &MetadataView,
     failed: Vec<NotCreated>,
 ) -> Result<Response, Disconnect> {
     let failed = failed.into_iter().map(|f| (f.name, create_topics::code(&f.error))).collect();
     let answer = Answer {
         request,
-        image,
+        metadata,
         failed,
         topic_operations: if body.include_topic_authorized_operations {
-            TOPIC_OPERATIONS
+            request.session.authorized_operations(ResourceKind::Topic)
         } else {
             OPERATIONS_NOT_ASKED
         },
     };
     let cluster_operations = if body.include_cluster_authorized_operations {
-        CLUSTER_OPERATIONS
+        request.session.authorized_operations(ResourceKind::Cluster)
     } else {
         OPERATIONS_NOT_ASKED
     };
     let around = MetadataResponse::default()
         .with_brokers(vec![answer.broker()])
-        .with_cluster_id((request.version >= 2).then(|| codec::text(&image.cluster_id)))
-        .with_controller_id(codec::broker(request.broker.settings.node_id))
+        .with_cluster_id((request.version >= 2).then(|| codec::text(metadata.cluster_id())))
+        .with_controller_id(codec::broker(request.session.node_id()))
         .with_cluster_authorized_operations(cluster_operations);
     answer.encode(&around, body)
 }
@@ -208,8 +216,8 @@ fn behind_topics(version: i16) -> usize {
 
 /// What the parts of an answer need.
 struct Answer<'a> {
-    request: &'a Request,
-    image: &'a Image,
+    request: &'a RequestContext,
+    metadata: &'a MetadataView,
     /// Topics that could not be made.
     failed: HashMap<String, ErrorCode>,
     topic_operations: i32,
@@ -217,13 +225,12 @@ struct Answer<'a> {
 
 impl Answer<'_> {
     fn broker(&self) -> MetadataResponseBroker {
-        let broker = &self.request.broker;
-        let endpoint = broker.endpoint(self.request.peer.listener);
-        let rack = broker.settings.broker_rack.as_deref().filter(|_| self.request.version >= 1);
+        let node = self.request.session.node();
+        let rack = node.rack.filter(|_| self.request.version >= 1);
         MetadataResponseBroker::default()
-            .with_node_id(codec::broker(broker.settings.node_id))
-            .with_host(codec::text(endpoint.host))
-            .with_port(i32::from(endpoint.port))
+            .with_node_id(codec::broker(node.id))
+            .with_host(codec::text(node.host))
+            .with_port(i32::from(node.port))
             .with_rack(codec::optional_text(rack))
     }
 
@@ -238,12 +245,11 @@ impl Answer<'_> {
             LongList { version, flexible_from: FLEXIBLE_FROM, behind: behind_topics(version) };
         // Answered before, if it is not allowed.
         let asked = Asked::of(body, version).unwrap_or(Asked::Names(Vec::new()));
-        let capacity = asked.size(self.image) * ELEMENT_BYTES;
+        let capacity = asked.size(self.metadata) * ELEMENT_BYTES;
         match asked {
             Asked::Everything => {
-                let mut all: Vec<&Arc<Topic>> = self.image.topics.values().collect();
-                all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-                let topics = all.into_iter().map(|topic| self.topic(topic));
+                let topics =
+                    self.metadata.sorted_topics().into_iter().map(|topic| self.topic(topic));
                 codec::encode_around(around, list, capacity, topics)
             }
             Asked::Names(names) => {
@@ -258,7 +264,7 @@ impl Answer<'_> {
     }
 
     fn by_name(&self, name: &str) -> MetadataResponseTopic {
-        if let Some(topic) = self.image.topic(name) {
+        if let Some(topic) = self.metadata.topic_for_describe(TopicRef::Name(name)) {
             return self.topic(topic);
         }
         let error = match self.failed.get(name) {
@@ -271,7 +277,7 @@ impl Answer<'_> {
     }
 
     fn by_id(&self, id: TopicId) -> MetadataResponseTopic {
-        match self.image.topic_by_id(id) {
+        match self.metadata.topic_for_describe(TopicRef::Id(id)) {
             Some(topic) => self.topic(topic),
             None => self
                 .without_partitions(None, ErrorCode::UnknownTopicId)
@@ -301,7 +307,7 @@ impl Answer<'_> {
 
     fn partition(&self, index: i32, state: &PartitionState) -> MetadataResponsePartition {
         let version = self.request.version;
-        let leadership = self.request.broker.leadership(state);
+        let leadership = self.request.session.leadership(state);
         let error = match leadership.state {
             LeaderState::Led => ErrorCode::None,
             LeaderState::NoLeader => ErrorCode::LeaderNotAvailable,

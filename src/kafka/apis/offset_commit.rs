@@ -10,46 +10,43 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::shared::groups;
 use super::shared::requested_topics::AskedTopic;
+use crate::broker::session::MetadataView;
 use crate::coordinator::groups::GroupCommand;
-use crate::kafka::codec::TopicKey;
+use crate::kafka::ErrorCode;
 use crate::kafka::codec::offsets::{self, TOPIC_IDS_FROM};
+use crate::kafka::codec::{self, TopicKey};
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::Image;
 
-/// Answers an OffsetCommit request.
-pub fn handle(request: Request) -> Outcome {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let mut body = match offsets::commit_request(request.body.clone(), version) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let asked = take_out_unknown(&mut body, &request.broker.metadata.image(), version);
+    let mut body = offsets::commit_request(request.body.clone(), version)?;
+    let asked = take_out_unknown(&mut body, &request.session.metadata(), version);
     if body.topics.is_empty() {
         // Not even the group is looked at.
-        return codec::reply(&response(&asked, || 0), version);
+        return Ok(codec::reply(&response(&asked, || 0), version));
     }
     let group = body.group_id.clone();
     let command = GroupCommand::CommitOffsets(groups::call(&request, body));
-    let committed = groups::ask(&request.broker, &group, command);
-    coordinators::later(version, async move {
+    let committed = groups::send(&request.session, &group, command);
+    Ok(coordinators::later(version, async move {
         match committed.await {
             Ok(committed) => merged(&asked, &committed),
             Err(code) => response(&asked, || code.number()),
         }
-    })
+    }))
 }
 
 /// What the request asked for. What exists of it stays in the request, named by name and by id.
 fn take_out_unknown(
     body: &mut OffsetCommitRequest,
-    image: &Image,
+    metadata: &MetadataView,
     version: i16,
 ) -> Vec<AskedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let asked = AskedTopic::of(image, key(topic, version), indices);
+        let asked = AskedTopic::of(metadata, key(topic, version), indices);
         asked.retain_existing(&mut topic.partitions);
         topic.name = asked.name.clone();
         topic.topic_id = asked.id;

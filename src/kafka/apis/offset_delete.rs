@@ -9,32 +9,27 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::shared::groups;
 use super::shared::requested_topics::AskedTopic;
+use crate::broker::session::MetadataView;
 use crate::coordinator::groups::GroupCommand;
+use crate::kafka::ErrorCode;
 use crate::kafka::codec::TopicKey;
+use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::kafka::{ErrorCode, Outcome, Request, codec};
-use crate::metadata::Image;
 
-/// Answers an OffsetDelete request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: OffsetDeleteRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: OffsetDeleteRequest = request.decode()?;
     let version = request.version;
-    if body.group_id.is_empty() {
-        return codec::reply(&failed(ErrorCode::InvalidGroupId.number()), version);
-    }
-    let asked = take_out_unknown(&mut body, &request.broker.metadata.image());
+
+    let asked = take_out_unknown(&mut body, &request.session.metadata());
     let group = body.group_id.clone();
     let command = GroupCommand::DeleteOffsets(body);
-    let deleted = groups::ask(&request.broker, &group, command);
-    coordinators::later(version, async move {
+    let deleted = groups::send(&request.session, &group, command);
+    Ok(coordinators::later(version, async move {
         match deleted.await {
             Ok(deleted) => merged(&asked, &deleted),
             Err(code) => failed(code.number()),
         }
-    })
+    }))
 }
 
 /// An error of the whole request tells nothing of its topics.
@@ -43,11 +38,11 @@ fn failed(code: i16) -> OffsetDeleteResponse {
 }
 
 /// What the request asked for. What exists of it stays in the request.
-fn take_out_unknown(body: &mut OffsetDeleteRequest, image: &Image) -> Vec<AskedTopic> {
+fn take_out_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> Vec<AskedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let asked = AskedTopic::of(image, TopicKey::Name(&topic.name), indices);
+        let asked = AskedTopic::of(metadata, TopicKey::Name(&topic.name), indices);
         asked.retain_existing(&mut topic.partitions);
         if asked.is_answered() {
             all.push(asked);

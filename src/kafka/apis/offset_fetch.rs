@@ -3,8 +3,6 @@
 //! Answers stand in the order of the request, but for topic ids that do not exist, which come last as with Kafka.
 //! A group, topic or partition that is named twice is answered once.
 
-use std::sync::Arc;
-
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -14,16 +12,17 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse};
 
-use super::shared::{duplicates as repeats, groups};
-use crate::broker::{BoxFuture, Broker};
+use super::shared::{duplicates, groups};
+use crate::broker::BoxFuture;
+use crate::broker::session::{MetadataView, Session, TopicRef};
 use crate::coordinator::groups::GroupCommand;
+use crate::kafka::codec;
 use crate::kafka::codec::offsets::{self, TOPIC_IDS_FROM};
-use crate::kafka::responses::coordinators::Asked;
-use crate::kafka::responses::describe_list as long_list;
-use crate::kafka::responses::describe_list::{Entries, EntrySize, ROW_BYTES};
-use crate::kafka::responses::{coordinators, oversized};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, codec};
-use crate::metadata::Image;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::coordinators::{self, Asked};
+use crate::kafka::responses::describe_list::{self, Entries, EntrySize, ROW_BYTES};
+use crate::kafka::responses::oversized;
+use crate::kafka::{Disconnect, ErrorCode};
 
 /// First version with an error of the group, and with null for all its topics.
 const GROUP_ERROR_FROM: i16 = 2;
@@ -33,30 +32,23 @@ const SEVERAL_FROM: i16 = 8;
 /// Most partitions that may be named for one group: its coordinator answers them in one step.
 const GROUP_ROWS_MAX: usize = 262_144;
 
-/// Answers an OffsetFetch request.
-pub fn handle(request: Request) -> Outcome {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let body = match offsets::fetch_request(request.body.clone(), version) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+    let body = offsets::fetch_request(request.body.clone(), version)?;
     let require_stable = body.require_stable;
-    let mut groups = match groups_of(body, version) {
-        Ok(groups) => groups,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+    let mut groups = groups_of(body, version)?;
     remove_repeats(&mut groups);
-    let (entries, broker) = (Groups { version, require_stable }, request.broker);
+    let (entries, session) = (Groups { version, require_stable }, request.session);
     if version >= SEVERAL_FROM {
-        return long_list::respond(&broker, version, entries, groups);
+        return Ok(describe_list::respond(&session, version, entries, groups));
     }
     let group = groups.pop().expect("versions before 8 ask about one group");
-    if version < GROUP_ERROR_FROM && has_too_many_rows(&broker, &group) {
+    if version < GROUP_ERROR_FROM && has_too_many_rows(&session, &group) {
         // This version can only say so for each partition, which is what does not fit.
-        return Outcome::Close(Disconnect(oversized::MESSAGE.to_owned()));
+        return Err(Disconnect(oversized::MESSAGE.to_owned()));
     }
-    let (bytes, answering) = (entries.size(&broker, &group).reply_bytes(), Arc::clone(&broker));
-    coordinators::later_long(&broker, version, bytes, move || {
+    let (bytes, answering) = (entries.size(&session, &group).reply_bytes(), session.clone());
+    Ok(coordinators::later_long(&session, version, bytes, move || {
         let answer = entries.ask(&answering, &group);
         async move {
             let answer = answer.await;
@@ -72,7 +64,7 @@ pub fn handle(request: Request) -> Outcome {
                 None => refused,
             })
         }
-    })
+    }))
 }
 
 fn remove_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
@@ -83,10 +75,10 @@ fn remove_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
             _ => first.topics = None,
         }
     };
-    repeats::merge(groups, |group| group.group_id.clone(), join);
+    duplicates::merge(groups, |group| group.group_id.clone(), join);
     for topics in groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
         let key = |topic: &OffsetFetchRequestTopics| (topic.name.clone(), topic.topic_id);
-        repeats::merge_topics(topics, key, |topic| &mut topic.partition_indexes, |index| *index);
+        duplicates::merge_topics(topics, key, |topic| &mut topic.partition_indexes, |index| *index);
     }
 }
 
@@ -94,9 +86,9 @@ fn rows(group: &OffsetFetchRequestGroup) -> usize {
     group.topics.iter().flatten().map(|topic| topic.partition_indexes.len()).sum()
 }
 
-fn has_too_many_rows(broker: &Broker, group: &OffsetFetchRequestGroup) -> bool {
-    let limit = broker.answer_memory.limit_bytes().min(GROUP_ROWS_MAX * ROW_BYTES);
-    oversized::exceeds(broker, Groups::API, rows(group) * ROW_BYTES, limit)
+fn has_too_many_rows(session: &Session, group: &OffsetFetchRequestGroup) -> bool {
+    let limit = session.response_memory().limit_bytes().min(GROUP_ROWS_MAX * ROW_BYTES);
+    oversized::exceeds(session, Groups::API, rows(group) * ROW_BYTES, limit)
 }
 
 #[derive(Clone, Copy)]
@@ -111,21 +103,21 @@ impl Entries for Groups {
     type Asked = OffsetFetchRequestGroup;
     type Entry = OffsetFetchResponseGroup;
 
-    fn size(&self, broker: &Broker, group: &Self::Asked) -> EntrySize {
+    fn size(&self, session: &Session, group: &Self::Asked) -> EntrySize {
         /// Metadata of the usual longest length (`offset.metadata.max.bytes`).
         const METADATA_BYTES: usize = 4096;
-        let (all, rows) = (broker.group_state_bytes(&group.group_id), rows(group));
+        let (all, rows) = (session.group_state_bytes(&group.group_id), rows(group));
         let state_bytes = if group.topics.is_some() { all.min(rows * METADATA_BYTES) } else { all };
         EntrySize { state_bytes, rows }
     }
 
-    fn ask(&self, broker: &Arc<Broker>, group: &Self::Asked) -> BoxFuture<Self::Entry> {
-        if has_too_many_rows(broker, group) {
+    fn ask(&self, session: &Session, group: &Self::Asked) -> BoxFuture<Self::Entry> {
+        if has_too_many_rows(session, group) {
             return Box::pin(std::future::ready(refused(group.group_id.clone())));
         }
-        let (asked, version) = (AskedGroup::ask(broker, *self, group.clone()), self.version);
-        let broker = Arc::clone(broker);
-        Box::pin(async move { asked.answer(&broker, version).await })
+        let (asked, version) = (AskedGroup::ask(session, *self, group.clone()), self.version);
+        let session = session.clone();
+        Box::pin(async move { asked.answer(&session, version).await })
     }
 
     fn refuse(&self, group: Self::Asked) -> Self::Entry {
@@ -170,23 +162,23 @@ struct AskedGroup {
 }
 
 impl AskedGroup {
-    fn ask(broker: &Arc<Broker>, asking: Groups, mut group: OffsetFetchRequestGroup) -> Self {
+    fn ask(session: &Session, asking: Groups, mut group: OffsetFetchRequestGroup) -> Self {
         let Groups { version, require_stable } = asking;
         let by_id = version >= TOPIC_IDS_FROM;
         if by_id {
-            let image = broker.metadata.image();
-            group.topics.iter_mut().flatten().for_each(|topic| set_name(topic, &image));
+            let metadata = session.metadata();
+            group.topics.iter_mut().flatten().for_each(|topic| set_name(topic, &metadata));
         }
         let (id, topics) = (group.group_id.clone(), group.topics.clone());
         if by_id && let Some(topics) = &mut group.topics {
             topics.retain(|topic| !topic.name.is_empty());
         }
         let command = GroupCommand::FetchOffsets { version, group, require_stable };
-        let answer = groups::ask(broker, &id, command);
+        let answer = groups::send(session, &id, command);
         Self { id, topics, answer }
     }
 
-    async fn answer(self, broker: &Broker, version: i16) -> OffsetFetchResponseGroup {
+    async fn answer(self, session: &Session, version: i16) -> OffsetFetchResponseGroup {
         let answer = match self.answer.await {
             Ok(answer) => answer.with_group_id(self.id),
             Err(code) => {
@@ -201,7 +193,7 @@ impl AskedGroup {
             Some(topics) if answer.error_code == 0 && version >= TOPIC_IDS_FROM => {
                 with_unknown_ids(answer, &topics)
             }
-            None if version >= TOPIC_IDS_FROM => with_ids(answer, &broker.metadata.image()),
+            None if version >= TOPIC_IDS_FROM => with_ids(answer, &session.metadata()),
             _ => answer,
         }
     }
@@ -216,8 +208,10 @@ fn retriable(code: ErrorCode) -> ErrorCode {
     }
 }
 
-fn set_name(topic: &mut OffsetFetchRequestTopics, image: &Image) {
-    if let Some(known) = image.topic_by_id(codec::id_from_wire(topic.topic_id)) {
+fn set_name(topic: &mut OffsetFetchRequestTopics, metadata: &MetadataView) {
+    if let Some(known) =
+        metadata.topic_for_describe(TopicRef::Id(codec::id_from_wire(topic.topic_id)))
+    {
         topic.name = codec::topic_name(known.name.as_str());
     }
 }
@@ -260,9 +254,15 @@ fn with_unknown_ids(
 }
 
 /// The shard's answer about all topics, without those that have no id because they are gone.
-fn with_ids(mut group: OffsetFetchResponseGroup, image: &Image) -> OffsetFetchResponseGroup {
+fn with_ids(
+    mut group: OffsetFetchResponseGroup,
+    metadata: &MetadataView,
+) -> OffsetFetchResponseGroup {
     group.topics.retain_mut(|topic| {
-        if let Some(known) = image.topic(&topic.name).filter(|_| topic.topic_id.is_nil()) {
+        if let Some(known) = metadata
+            .topic_for_describe(TopicRef::Name(&topic.name))
+            .filter(|_| topic.topic_id.is_nil())
+        {
             topic.topic_id = codec::id_to_wire(known.id);
         }
         !topic.topic_id.is_nil()

@@ -6,20 +6,17 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::shared::{duplicates as repeats, read_errors};
-use crate::broker::{FetchError, ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
-use crate::kafka::{Outcome, Request, codec};
+use super::shared::{duplicates, read_errors};
+use crate::broker::{FetchError, ListedOffset, ListedOffsets, OffsetQuery};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{Outcome, codec};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, PartitionIndex};
 
-/// Answers an OffsetForLeaderEpoch request.
-pub fn handle(request: Request) -> Outcome {
-    let mut body: OffsetForLeaderEpochRequest = match codec::decode(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let Request { version, broker, .. } = request;
-    repeats::merge_topics(
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: OffsetForLeaderEpochRequest = request.decode()?;
+    let RequestContext { version, session, .. } = request;
+    duplicates::merge_topics(
         &mut body.topics,
         |topic| topic.topic.clone(),
         |topic| &mut topic.partitions,
@@ -27,15 +24,18 @@ pub fn handle(request: Request) -> Outcome {
     );
     let mut questions = Vec::new();
     for topic in &body.topics {
-        questions.extend(topic.partitions.iter().map(|partition| OffsetQuestion {
-            partition: broker.find_by_name(&topic.topic, PartitionIndex::new(partition.partition)),
-            current_leader_epoch: LeaderEpoch::new(partition.current_leader_epoch),
-            query: OffsetQuery::EndOfEpoch(LeaderEpoch::new(partition.leader_epoch)),
+        questions.extend(topic.partitions.iter().map(|partition| {
+            session.offset_lookup(
+                &topic.topic,
+                PartitionIndex::new(partition.partition),
+                LeaderEpoch::new(partition.current_leader_epoch),
+                OffsetQuery::EndOfEpoch(LeaderEpoch::new(partition.leader_epoch)),
+            )
         }));
     }
     let topics = body.topics;
-    let ask = move || broker.list_offsets(questions, Isolation::ReadUncommitted);
-    Outcome::in_turn(ask, move |offsets| codec::encode(&response(topics, &offsets), version))
+    let ask = move || session.list_offsets(questions, Isolation::ReadUncommitted);
+    Ok(Outcome::in_turn(ask, move |offsets| codec::encode(&response(topics, &offsets), version)))
 }
 
 fn response(

@@ -8,21 +8,17 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::shared::append_errors;
-use crate::broker::topics::is_internal;
-use crate::broker::{
-    Acks, Broker, Lookup, PartitionAppendError, Produce, ProduceBatch, ProduceError,
-    ProduceTransaction, Produced, Step,
-};
+use super::shared::requested_topics::topic_ref;
+use crate::broker::session::{ProduceOptions, ProduceRequestError, Session};
+use crate::broker::{Acks, PartitionAppendError, ProduceError, ProduceTransaction, Produced, Step};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::transactions::TransactionError;
 use crate::kafka::codec::TopicKey;
 use crate::kafka::codec::produce::{PartitionAnswer, ProduceRequest, ProduceResponse};
-use crate::kafka::{Disconnect, ErrorCode, Outcome, Request, Response};
-use crate::log::{AppendError, Appended, BatchRejection, begins_transactional};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, Response};
+use crate::log::{AppendError, Appended, BatchRejection};
 use crate::types::{Offset, PartitionIndex, TopicId, TransactionVersion};
-
-/// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
-const ADMIN_CLIENT: &str = "__admin_client";
 
 /// First version that may carry zstd.
 const ZSTD_FROM: i16 = 7;
@@ -33,23 +29,14 @@ const ABORTABLE_FROM: i16 = 11;
 /// First version that adds partitions to transactions.
 const TRANSACTION_V2_FROM: i16 = 12;
 
-/// Answers a Produce request.
-pub fn handle(request: Request) -> Outcome {
-    let body = match ProduceRequest::parse(&request) {
-        Ok(body) => body,
-        Err(disconnect) => return Outcome::Close(disconnect),
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body = ProduceRequest::parse_body(request.body.clone(), request.version)
+        .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))?;
+    let step = match produce(&request, &body) {
+        Ok(step) => step,
+        Err(error) => return Ok(reject(&request, &body, &error)),
     };
-    if let Err(refusal) = look_at_first_batches(&body) {
-        return refuse(&request, &body, &refusal);
-    }
-    let step = request.broker.produce(Produce {
-        acks: acks_of(body.acks),
-        timeout: Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0)),
-        zstd_allowed: request.version >= ZSTD_FROM,
-        transaction: transaction(&request, &body),
-        batches: batches(&request, &body),
-    });
-    match step {
+    Ok(match step {
         Step::Now(produced) => {
             let reply = Reply { request: &request, acks: body.acks };
             reply.encode(topics(&body), body.topics, body.partitions, &produced)
@@ -58,12 +45,34 @@ pub fn handle(request: Request) -> Outcome {
         later => {
             let (shape, acks) = (Shape::of(&body), body.acks);
             drop(body);
-            reply_later(later, Request { body: bytes::Bytes::new(), ..request }, acks, shape)
+            reply_later(later, RequestContext { body: bytes::Bytes::new(), ..request }, acks, shape)
         }
-    }
+    })
 }
 
-fn reply_later(step: Step<Produced>, request: Request, acks: i16, shape: Shape) -> Outcome {
+fn produce(
+    request: &RequestContext,
+    body: &ProduceRequest,
+) -> Result<Step<Produced>, ProduceRequestError> {
+    let options = ProduceOptions {
+        client_id: &request.client_id,
+        acks: acks_of(body.acks),
+        timeout: Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0)),
+        zstd_allowed: request.version >= ZSTD_FROM,
+        transaction: transaction(request, body),
+        partition_count: body.partitions,
+    };
+    let topics = body.topics().map(|topic| {
+        let partitions = topic.partitions().map(|partition| {
+            let records = partition.records.map(|records| body.share(records));
+            (partition.index, records.unwrap_or_default())
+        });
+        (topic_ref(topic.topic), partitions)
+    });
+    request.session.produce(options, topics)
+}
+
+fn reply_later(step: Step<Produced>, request: RequestContext, acks: i16, shape: Shape) -> Outcome {
     match step {
         Step::Now(produced) => {
             let reply = Reply { request: &request, acks };
@@ -91,87 +100,31 @@ fn acks_of(acks: i16) -> Acks {
     }
 }
 
-fn transaction(request: &Request, body: &ProduceRequest) -> Option<ProduceTransaction> {
+fn transaction(request: &RequestContext, body: &ProduceRequest) -> Option<ProduceTransaction> {
     let is_v2 = request.version >= TRANSACTION_V2_FROM;
     let version = if is_v2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
     body.transactional_id().map(|id| ProduceTransaction { id: TransactionalId::new(id), version })
 }
 
-fn batches(request: &Request, body: &ProduceRequest) -> Vec<ProduceBatch> {
-    let broker = &request.broker;
-    let mut batches = Vec::with_capacity(body.partitions);
-    for topic in body.topics() {
-        let barred = is_barred(request, topic.topic);
-        for partition in topic.partitions() {
-            let lookup = find(broker, topic.topic, partition.index);
-            let records = partition.records.map(|records| body.share(records)).unwrap_or_default();
-            let batch = ProduceBatch::new(lookup, records);
-            batches.push(if barred { batch.to_internal_topic() } else { batch });
-        }
-    }
-    batches
-}
-
-fn find(broker: &Broker, topic: TopicKey<'_>, index: PartitionIndex) -> Lookup {
-    match topic {
-        TopicKey::Name(name) => broker.find_by_name(name, index),
-        TopicKey::Id(id) => broker.find_by_id(id, index),
-    }
-}
-
-/// True for the topics of the coordinators: what lies there is theirs to write. Kafka lets its own tools through, by the name
-/// that they give themselves.
-fn is_barred(request: &Request, topic: TopicKey<'_>) -> bool {
-    let internal = match topic {
-        TopicKey::Name(name) => is_internal(name),
-        TopicKey::Id(id) => {
-            let image = request.broker.metadata.image();
-            image.topic_by_id(id).is_some_and(|topic| is_internal(topic.name.as_str()))
-        }
-    };
-    internal && &*request.client_id != ADMIN_CLIENT
-}
-
-/// Why a request is refused as a whole.
-struct Refusal {
-    code: ErrorCode,
-    message: Option<String>,
-}
-
-/// Kafka wants to know first whether anything belongs to a transaction. It finds out from the first batch of each partition, until
-/// one does; what is no batch fails the whole request there.
-fn look_at_first_batches(body: &ProduceRequest) -> Result<(), Refusal> {
-    for records in body.topics().flat_map(|topic| topic.partitions()).filter_map(|p| p.records) {
-        let is_transactional = begins_transactional(records).map_err(|rejection| Refusal {
-            code: ErrorCode::CorruptMessage,
-            message: Some(rejection.to_string()),
-        })?;
-        match body.transactional_id() {
-            _ if !is_transactional => {}
-            Some(_) => return Ok(()),
-            None => {
-                let code = ErrorCode::TransactionalIdAuthorizationFailed;
-                return Err(Refusal { code, message: None });
-            }
-        }
-    }
-    Ok(())
-}
-
 /// The topic is unknown, or only its partition is.
-fn unknown(broker: &Broker, topic: TopicKey<'_>) -> ErrorCode {
+fn unknown(session: &Session, topic: TopicKey<'_>) -> ErrorCode {
     match topic {
-        TopicKey::Id(id) if broker.metadata.image().topic_by_id(id).is_none() => {
-            ErrorCode::UnknownTopicId
-        }
+        TopicKey::Id(id) if !session.metadata().has_topic_id(id) => ErrorCode::UnknownTopicId,
         TopicKey::Id(_) | TopicKey::Name(_) => ErrorCode::UnknownTopicOrPartition,
     }
 }
 
 /// The same error for every partition.
-fn refuse(request: &Request, body: &ProduceRequest, refusal: &Refusal) -> Outcome {
+fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceRequestError) -> Outcome {
+    let (code, message) = match error {
+        ProduceRequestError::Corrupt(rejection) => {
+            (ErrorCode::CorruptMessage, Some(rejection.to_string()))
+        }
+        ProduceRequestError::MissingTransactionalId => {
+            (ErrorCode::TransactionalIdAuthorizationFailed, None)
+        }
+    };
     if body.acks == 0 {
-        let code = refusal.code;
         return Outcome::Close(Disconnect(format!("a Produce request with acks=0 failed: {code}")));
     }
     let mut response = ProduceResponse::new(request.version, body.topics, body.partitions);
@@ -179,8 +132,8 @@ fn refuse(request: &Request, body: &ProduceRequest, refusal: &Refusal) -> Outcom
         response.topic(topic.topic, topic.partitions);
         for partition in topic.partitions() {
             response.partition(&PartitionAnswer {
-                error_message: refusal.message.as_deref(),
-                ..PartitionAnswer::failed(partition.index, refusal.code)
+                error_message: message.as_deref(),
+                ..PartitionAnswer::failed(partition.index, code)
             });
         }
     }
@@ -236,7 +189,7 @@ fn topics(
 
 /// What turns results into a response.
 struct Reply<'a> {
-    request: &'a Request,
+    request: &'a RequestContext,
     acks: i16,
 }
 
@@ -295,7 +248,7 @@ impl Reply<'_> {
         error: &ProduceError,
     ) {
         let code = match code(error, self.request.version) {
-            ErrorCode::UnknownTopicOrPartition => unknown(&self.request.broker, key),
+            ErrorCode::UnknownTopicOrPartition => unknown(&self.request.session, key),
             code => code,
         };
         let records: Vec<(i32, Option<&str>)> = record_errors(error)
@@ -303,21 +256,17 @@ impl Reply<'_> {
             .map(|(position, reason)| (*position, Some(reason.as_str())))
             .collect();
         let message = has_message(error, code).then(|| error.to_string());
-        let log_start = self.log_start(key, index).filter(|_| tells_log_start(error));
+        let log_start = self
+            .request
+            .session
+            .log_start_offset_for_write(topic_ref(key), index)
+            .filter(|_| tells_log_start(error));
         response.partition(&PartitionAnswer {
             record_errors: &records,
             error_message: message.as_deref(),
             log_start: log_start.unwrap_or(Offset::NONE),
             ..PartitionAnswer::failed(index, code)
         });
-    }
-
-    /// Of a log that is open: one that refused a batch is.
-    fn log_start(&self, key: TopicKey<'_>, index: PartitionIndex) -> Option<Offset> {
-        match find(&self.request.broker, key, index) {
-            Lookup::Open(partition) => Some(partition.ends().view.log_start),
-            Lookup::Closed(_) | Lookup::Unknown => None,
-        }
     }
 }
 

@@ -7,42 +7,36 @@ use kafka_protocol::messages::TxnOffsetCommitResponse;
 
 use super::shared::groups;
 use super::shared::requested_topics::AskedTopic;
+use crate::broker::session::MetadataView;
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::codec::TopicKey;
 use crate::kafka::codec::txn_offsets::{self, Committed, CommittedTopic, TxnOffsetCommit};
-use crate::kafka::{ErrorCode, Outcome, Request};
-use crate::metadata::Image;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{ErrorCode, Outcome};
 
-/// Answers a TxnOffsetCommit request.
-pub fn handle(request: Request) -> Outcome {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let mut commit = match txn_offsets::request(request.body.clone(), version) {
-        Ok(commit) => commit,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
-    let asked = take_out_unknown(&mut commit, &request.broker.metadata.image());
+    let mut commit = txn_offsets::request(request.body.clone(), version)?;
+    let asked = take_out_unknown(&mut commit, &request.session.metadata());
     let group = commit.request.group_id.clone();
     if commit.request.topics.is_empty() {
         // Neither the group nor the producer is looked at.
-        return txn_offsets::encode(&response(&asked, || 0), version).into();
+        return Ok(txn_offsets::encode(&response(&asked, || 0), version).into());
     }
-    if group.is_empty() {
-        let code = || ErrorCode::InvalidGroupId.number();
-        return txn_offsets::encode(&response(&asked, code), version).into();
-    }
+
     let command = GroupCommand::CommitInTransaction(groups::call(&request, commit.request));
-    let committed = groups::ask(&request.broker, &group, command);
-    Outcome::Later(Box::pin(async move {
+    let committed = groups::send(&request.session, &group, command);
+    Ok(Outcome::Later(Box::pin(async move {
         let answer = match committed.await {
             Ok(committed) => merged(&asked, &committed),
             Err(code) => response(&asked, || code.number()),
         };
         txn_offsets::encode(&answer, version)
-    }))
+    })))
 }
 
 /// What the request asked for. What exists of it stays in the request, named by name.
-fn take_out_unknown(commit: &mut TxnOffsetCommit, image: &Image) -> Vec<AskedTopic> {
+fn take_out_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Vec<AskedTopic> {
     let mut all = Vec::with_capacity(commit.request.topics.len());
     let mut ids = commit.topic_ids.iter();
     commit.request.topics.retain_mut(|topic| {
@@ -51,7 +45,7 @@ fn take_out_unknown(commit: &mut TxnOffsetCommit, image: &Image) -> Vec<AskedTop
             None => TopicKey::Name(&topic.name),
         };
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let asked = AskedTopic::of(image, key, indices);
+        let asked = AskedTopic::of(metadata, key, indices);
         asked.retain_existing(&mut topic.partitions);
         topic.name = asked.name.clone();
         if asked.is_answered() {

@@ -9,31 +9,28 @@ use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 
-use super::shared::{append_errors, duplicates as repeats, transactions};
+use super::shared::{append_errors, duplicates, transactions};
 use crate::broker::{MarkError, WriteMarker};
 use crate::coordinator::groups::MarkerError;
 use crate::kafka::codec::lift;
 use crate::kafka::codec::txn_markers::{self, WritableMarker};
-use crate::kafka::{ErrorCode, Outcome, Request};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::{ErrorCode, Outcome};
 use crate::types::{self, Marker, PartitionIndex, TopicName, TopicPartition, TransactionVersion};
 
-/// Answers a WriteTxnMarkers request.
-pub fn handle(request: Request) -> Outcome {
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
-    let mut markers = match txn_markers::request(request.body.clone(), version) {
-        Ok(markers) => markers,
-        Err(disconnect) => return Outcome::Close(disconnect),
-    };
+    let mut markers = txn_markers::request(request.body.clone(), version)?;
     for WritableMarker { marker, .. } in &mut markers {
         let topics = &mut marker.topics;
-        repeats::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
+        duplicates::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
     }
     // Kafka's answer does not name them.
     markers.retain(|marker| marker.marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
-    let written = request.broker.write_transaction_markers(markers.iter().map(asked).collect());
-    Outcome::Serial(Box::pin(
+    let written = request.session.write_txn_markers(markers.iter().map(asked).collect());
+    Ok(Outcome::Serial(Box::pin(
         async move { lift::reply(&response(markers, written.await), version) },
-    ))
+    )))
 }
 
 fn asked(marker: &WritableMarker) -> WriteMarker {

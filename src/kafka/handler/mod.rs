@@ -1,30 +1,18 @@
 //! The two-phase contract between a connection and a handler.
 
+mod compat;
+
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use smallvec::SmallVec;
 
-use crate::broker::{AnswerPermit, Broker, Step};
+pub use self::compat::Request;
+use crate::broker::session::{Caller, ListenerId};
+use crate::broker::{AnswerPermit, Step};
 use crate::log::Slice;
-
-/// One request, its header already parsed and its body not yet.
-#[derive(Debug)]
-pub struct Request {
-    /// Version of the API, one that its row serves.
-    pub version: i16,
-    /// From the header; empty if null. Shared by the requests of a connection.
-    pub client_id: Arc<str>,
-    /// The body. Slices of it keep the whole frame alive: copy what is kept.
-    pub body: Bytes,
-    /// Who asks and where.
-    pub peer: Arc<Peer>,
-    /// The use cases.
-    pub broker: Arc<Broker>,
-}
 
 /// The other end of a connection.
 #[derive(Debug)]
@@ -33,6 +21,12 @@ pub struct Peer {
     pub address: SocketAddr,
     /// Index into the settings' listeners of the one it came in on: Metadata answers with that one's advertised address.
     pub listener: usize,
+}
+
+impl From<&Peer> for Caller {
+    fn from(peer: &Peer) -> Self {
+        Self::anonymous(peer.address, ListenerId::Kafka(peer.listener))
+    }
 }
 
 /// The encoded body of a response (no frame length, no header): inline bytes with slices of logs in between.
@@ -137,9 +131,7 @@ impl Outcome {
     {
         Self::Serial(Box::pin(async move { reply.await.into() }))
     }
-}
 
-impl Outcome {
     /// The outcome of a question that changes nothing, asked once the replies to earlier requests have left. A fetch among them may
     /// have waited and told of records; an answer from before that would take the client back behind what it knows.
     pub fn in_turn<T, E>(ask: impl FnOnce() -> Step<T> + Send + 'static, encode: E) -> Self

@@ -7,15 +7,16 @@ use bytes::Bytes;
 
 use super::header::{RequestHead, ResponseHead};
 use crate::broker::Broker;
+use crate::broker::session::Session;
 use crate::env::{ByteBudget, Pool};
 use crate::kafka::admission::{self, Admitted};
-use crate::kafka::api_table::{API_VERSIONS, Api};
-use crate::kafka::apis::api_versions;
-use crate::kafka::handler::{Disconnect, Outcome, Peer, Request};
-use crate::kafka::wire::Malformed;
+use crate::kafka::api_table::{self, API_VERSIONS, Api, Route};
+use crate::kafka::handler::{Disconnect, Outcome, Peer};
+use crate::kafka::request::RequestContext;
+use crate::types::wire::Malformed;
 
 /// The table of APIs.
-pub type FindApi = fn(i16) -> Option<&'static Api>;
+pub type FindApi = fn(i16) -> Option<Route>;
 
 /// A request whose handler has returned.
 #[derive(Debug)]
@@ -37,8 +38,7 @@ pub struct Started {
 /// Starts the requests of one connection.
 #[derive(Debug)]
 pub struct Dispatch {
-    broker: Arc<Broker>,
-    peer: Arc<Peer>,
+    session: Session,
     find: FindApi,
     decoded_requests: Arc<ByteBudget>,
     /// The client id of the last request, as on the wire and as text: it hardly ever changes within a connection.
@@ -48,40 +48,43 @@ pub struct Dispatch {
 impl Dispatch {
     /// For requests of `peer`.
     pub fn new(broker: Arc<Broker>, peer: Arc<Peer>, find: FindApi) -> Self {
-        let decoded_requests = broker.budget.pool(Pool::DecodedRequests);
-        Self { broker, peer, find, decoded_requests, client_id: (Vec::new(), Arc::from("")) }
+        let session = Session::new(broker, (&*peer).into());
+        let decoded_requests = session.memory_pool(Pool::DecodedRequests);
+        Self { session, find, decoded_requests, client_id: (Vec::new(), Arc::from("")) }
     }
 
     /// Finds the row of a request, checks the body and calls the handler. What Kafka answers by closing the connection is
     /// `Outcome::Close`.
     pub fn start(&mut self, frame: Bytes) -> Started {
-        let read_at = self.broker.env.clock.monotonic();
+        let read_at = self.session.clock().monotonic();
         let head = match RequestHead::parse(&frame) {
             Ok(head) => head,
             Err(malformed) => return refused(read_at, format!("malformed header: {malformed}")),
         };
-        let Some(api) = (self.find)(head.key) else {
+        let Some(route) = (self.find)(head.key) else {
             return refused(read_at, format!("API key {} is not served", head.key));
         };
+        let api = route.api;
         let response_head = ResponseHead {
             correlation_id: head.correlation_id,
             tagged: api.has_tagged_response_header(head.version),
         };
         let version = head.version;
         let Admitted { outcome, uncounted_bytes } = if api.versions.contains(&version) {
-            self.call(api, version, frame)
+            self.call(route, version, frame)
         } else if api.key == API_VERSIONS {
             // The one API that answers for versions that it does not know (KIP-511).
-            Admitted { outcome: api_versions::unsupported_version(), uncounted_bytes: 0 }
+            Admitted { outcome: api_table::unsupported_api_versions(), uncounted_bytes: 0 }
         } else {
             return refused(read_at, format!("{} v{version} is not served", api.name));
         };
         Started { api: Some(api), version, head: response_head, read_at, outcome, uncounted_bytes }
     }
 
-    fn call(&mut self, api: &'static Api, version: i16, frame: Bytes) -> Admitted {
+    fn call(&mut self, route: Route, version: i16, frame: Bytes) -> Admitted {
+        let api = route.api;
         match self.request(api, version, frame) {
-            Ok(request) => admission::start(api, request, &self.decoded_requests),
+            Ok(request) => admission::start(route, request, &self.decoded_requests),
             Err(malformed) => {
                 let text = format!("malformed {} v{version} request: {malformed}", api.name);
                 Admitted { outcome: Outcome::Close(Disconnect(text)), uncounted_bytes: 0 }
@@ -89,16 +92,20 @@ impl Dispatch {
         }
     }
 
-    fn request(&mut self, api: &Api, version: i16, mut frame: Bytes) -> Result<Request, Malformed> {
+    fn request(
+        &mut self,
+        api: &Api,
+        version: i16,
+        mut frame: Bytes,
+    ) -> Result<RequestContext, Malformed> {
         let flexible = api.is_flexible(version);
         let (client_id, body_at) = RequestHead::parse_rest(&frame, flexible)?;
         let client_id = self.client_id(client_id);
-        Ok(Request {
+        Ok(RequestContext {
             version,
             client_id,
             body: frame.split_off(body_at),
-            peer: Arc::clone(&self.peer),
-            broker: Arc::clone(&self.broker),
+            session: self.session.clone(),
         })
     }
 

@@ -23,7 +23,7 @@ use super::metrics as tally;
 use super::rate_limited_log::{Cause, Complaints};
 use crate::broker::Broker;
 use crate::env::{Shutdown, descriptor_limit, spawn};
-use crate::kafka::api_table::Api;
+use crate::kafka::api_table::Route;
 use crate::kafka::handler::Peer;
 
 /// After `accept` found no descriptor or memory: the next try, unless a connection ends before.
@@ -166,7 +166,7 @@ impl Connections {
         self.open.insert(id, Arc::clone(&control));
         let address = peer.address;
         let connection =
-            Connection::new(stream, peer, Arc::clone(&self.broker), control, Api::find);
+            Connection::new(stream, peer, Arc::clone(&self.broker), control, Route::find);
         let connections = Arc::clone(self);
         self.broker.metrics.connections_accepted.increment();
         self.broker.metrics.connections.increment();

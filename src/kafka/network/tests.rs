@@ -24,8 +24,9 @@ use crate::app::{Running, StartArgs, start};
 use crate::broker::Broker;
 use crate::config::{BrokerSettings, Listener};
 use crate::env::{Cached, Disk, Env, File, FileSystem, OpenMode, spawn};
-use crate::kafka::api_table::{Access, Api, Body, Throttle};
-use crate::kafka::handler::{Disconnect, Outcome, Peer, Request, Response, ResponsePart};
+use crate::kafka::api_table::{Access, Api, Body, Route, Throttle};
+use crate::kafka::handler::{Disconnect, Outcome, Peer, Response, ResponsePart};
+use crate::kafka::request::Handler;
 use crate::log::{Part, Slice};
 use crate::types::Timestamp;
 
@@ -44,8 +45,8 @@ const PARKED: i16 = 110;
 const THREADS: i16 = 111;
 const COVERED: i16 = 112;
 
-const fn row(key: i16, handle: fn(Request) -> Outcome) -> Api {
-    Api {
+const fn row(key: i16, handler: Handler) -> (Api, Handler) {
+    let api = Api {
         key,
         name: "Test",
         versions: 0..=0,
@@ -54,54 +55,55 @@ const fn row(key: i16, handle: fn(Request) -> Outcome) -> Api {
         access: Access::Anyone,
         throttle: Throttle::Request,
         body: Body::Guarded(&[]),
-        handle,
-    }
+        handle: |_| unreachable!("connections call the handler of the route"),
+    };
+    (api, handler)
 }
 
-static ROWS: [Api; 13] = [
-    row(READY, |request| Outcome::Ready(echo(&request.body))),
+static ROWS: [(Api, Handler); 13] = [
+    row(READY, |request| Ok(Outcome::Ready(echo(&request.body)))),
     row(LATER, |request| {
         let signal = started(&request.body);
-        Outcome::Later(Box::pin(async move {
+        Ok(Outcome::Later(Box::pin(async move {
+            signal.await.expect("the test says when");
+            Ok(echo(&request.body))
+        })))
+    }),
+    row(SERIAL, |request| {
+        let signal = started(&request.body);
+        Ok(Outcome::serial(async move {
             signal.await.expect("the test says when");
             Ok(echo(&request.body))
         }))
     }),
-    row(SERIAL, |request| {
-        let signal = started(&request.body);
-        Outcome::serial(async move {
-            signal.await.expect("the test says when");
-            Ok(echo(&request.body))
-        })
-    }),
-    row(SILENT, |_| Outcome::NoReply),
-    row(CLOSE, |_| Outcome::Close(Disconnect("as told".to_owned()))),
+    row(SILENT, |_| Ok(Outcome::NoReply)),
+    row(CLOSE, |_| Ok(Outcome::Close(Disconnect("as told".to_owned())))),
     row(PANIC, |_| panic!("as told")),
-    row(PANIC_LATER, |_| Outcome::Later(Box::pin(async { panic!("as told") }))),
-    row(RECORDS, |request| Outcome::Ready(records(&request.body))),
-    row(STORED, |request| Outcome::Ready(stored(&request.body))),
+    row(PANIC_LATER, |_| Ok(Outcome::Later(Box::pin(async { panic!("as told") })))),
+    row(RECORDS, |request| Ok(Outcome::Ready(records(&request.body)))),
+    row(STORED, |request| Ok(Outcome::Ready(stored(&request.body)))),
     row(LARGE, |_| {
         LARGE_STARTED.fetch_add(1, Ordering::Relaxed);
-        Outcome::Ready(Response::from(BytesMut::zeroed(LARGE_BYTES)))
+        Ok(Outcome::Ready(Response::from(BytesMut::zeroed(LARGE_BYTES))))
     }),
     row(PARKED, |request| {
         let mut parked = PARKED_LAST.lock();
         PARKED_BYTES.fetch_add(request.body.len(), Ordering::Relaxed);
         *parked = request.body;
-        Outcome::Later(Box::pin(std::future::pending()))
+        Ok(Outcome::Later(Box::pin(std::future::pending())))
     }),
     row(THREADS, |_| {
         let handled = thread_name();
-        Outcome::Later(Box::pin(async move {
+        Ok(Outcome::Later(Box::pin(async move {
             tokio::task::yield_now().await;
             Ok(echo(format!("{handled} {}", thread_name()).as_bytes()))
-        }))
+        })))
     }),
     row(COVERED, |request| {
-        let memory = &request.broker.answer_memory;
+        let memory = request.session.response_memory();
         let permit = memory.try_take(memory.limit_bytes()).expect("nobody has any yet");
         let response = Response::from(BytesMut::zeroed(memory.limit_bytes()));
-        Outcome::Ready(response.covered_by(permit))
+        Ok(Outcome::Ready(response.covered_by(permit)))
     }),
 ];
 
@@ -109,8 +111,10 @@ fn thread_name() -> String {
     format!("{:?}", std::thread::current().id())
 }
 
-fn find(key: i16) -> Option<&'static Api> {
-    ROWS.iter().find(|row| row.key == key)
+fn find(key: i16) -> Option<Route> {
+    ROWS.iter()
+        .find(|(api, _)| api.key == key)
+        .map(|(api, handler)| Route { api, handler: *handler })
 }
 
 fn echo(body: &[u8]) -> Response {

@@ -4,11 +4,10 @@
 //!
 //! `bytes` is about what an answer takes while it is built; what it takes then is counted instead.
 
-use std::sync::Arc;
-
 use kafka_protocol::protocol::Encodable;
 
-use crate::broker::Broker;
+use super::oversized;
+use crate::broker::session::Session;
 use crate::env;
 use crate::kafka::codec;
 use crate::kafka::handler::{Disconnect, Outcome, Response};
@@ -23,55 +22,52 @@ pub fn bytes_like(len: usize) -> usize {
 }
 
 /// A change: the connection starts no other request until it is made and answered.
-pub fn serial<F>(broker: Arc<Broker>, bytes: usize, work: F) -> Outcome
+pub fn serial<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
-    F: FnOnce(&Broker) -> Result<Response, Disconnect> + Send + 'static,
+    F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
-    Outcome::serial(in_turn(broker, bytes, work))
+    Outcome::serial(in_turn(session, bytes, work))
 }
 
 /// A long read without an effect: the connection goes on meanwhile.
-pub fn later<F>(broker: Arc<Broker>, bytes: usize, work: F) -> Outcome
+pub fn later<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
-    F: FnOnce(&Broker) -> Result<Response, Disconnect> + Send + 'static,
+    F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
-    Outcome::Later(Box::pin(in_turn(broker, bytes, work)))
+    Outcome::Later(Box::pin(in_turn(session, bytes, work)))
 }
 
 /// As [`serial`], for work that makes a message.
-pub fn serial_reply<M, F>(broker: Arc<Broker>, version: i16, bytes: usize, work: F) -> Outcome
+pub fn serial_reply<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
 where
     M: Encodable,
-    F: FnOnce(&Broker) -> M + Send + 'static,
+    F: FnOnce(&Session) -> M + Send + 'static,
 {
-    serial(broker, bytes, move |broker| codec::encode(&work(broker), version))
+    serial(session, bytes, move |session| codec::encode(&work(session), version))
 }
 
 /// As [`later`], for work that makes a message.
-pub fn later_reply<M, F>(broker: Arc<Broker>, version: i16, bytes: usize, work: F) -> Outcome
+pub fn later_reply<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
 where
     M: Encodable,
-    F: FnOnce(&Broker) -> M + Send + 'static,
+    F: FnOnce(&Session) -> M + Send + 'static,
 {
-    later(broker, bytes, move |broker| codec::encode(&work(broker), version))
+    later(session, bytes, move |session| codec::encode(&work(session), version))
 }
 
-async fn in_turn<F>(broker: Arc<Broker>, bytes: usize, work: F) -> Result<Response, Disconnect>
+async fn in_turn<F>(session: Session, bytes: usize, work: F) -> Result<Response, Disconnect>
 where
-    F: FnOnce(&Broker) -> Result<Response, Disconnect> + Send + 'static,
+    F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
     // Memory first: whoever waits for it holds no turn.
-    let Some(memory) = broker.answer_memory.take(bytes).await else {
-        return Err(Disconnect(format!(
-            "no room in the byte budget for an answer of {bytes} bytes (highwater.memory.bytes)"
-        )));
+    let Some(memory) = session.response_memory().take(bytes).await else {
+        return Err(oversized::out_of_memory(bytes));
     };
-    let turns = Arc::clone(&broker.admin_turns);
-    let turn = turns.acquire_owned().await.expect("the turns are never closed");
+    let turn = session.admin_permit().await;
     let reply = env::spawn_blocking(move || {
         // Both are held by the work and not by its waiter: a connection that goes away leaves the work running.
         let _turn = turn;
-        work(&broker).map(|response| response.covered_by(memory))
+        work(&session).map(|response| response.covered_by(memory))
     });
     match reply.await {
         Ok(reply) => reply,

@@ -1,16 +1,15 @@
 //! What handlers that ask a coordinator share: the answer that is still to come, and which code says that there is none.
 
 use std::future::Future;
-use std::sync::Arc;
 
 use kafka_protocol::protocol::Encodable;
 
 use super::{offload, oversized};
-use crate::broker::{AnswerPermit, BoxFuture, Broker, CoordinatorError};
+use crate::broker::session::Session;
+use crate::broker::{AnswerPermit, BoxFuture, CoordinatorError};
 use crate::coordinator::runtime::CallError;
-use crate::kafka::ErrorCode;
-use crate::kafka::codec;
 use crate::kafka::handler::{Disconnect, Outcome, Pending};
+use crate::kafka::{ErrorCode, codec};
 
 /// An answer that is still to come, or the code of why there is none.
 pub type Asked<A> = BoxFuture<Result<A, ErrorCode>>;
@@ -33,7 +32,7 @@ const BYTES_PER_STATE_BYTE: usize = 2;
 /// The outcome of a question that may be answered with much of what shards know, about `state_bytes` of it. Memory for the answer
 /// is taken before they are asked: at once if it is there, else the connection starts no other request until it is.
 pub fn later_long<M, A>(
-    broker: &Arc<Broker>,
+    session: &Session,
     version: i16,
     state_bytes: usize,
     ask: impl FnOnce() -> A + Send + 'static,
@@ -43,8 +42,8 @@ where
     A: Future<Output = M> + Send + 'static,
 {
     let bytes = state_bytes.saturating_mul(BYTES_PER_STATE_BYTE);
-    let answering = Arc::clone(broker);
-    with_memory(broker, bytes, move |memory| {
+    let answering = session.clone();
+    with_memory(session, bytes, move |memory| {
         Outcome::Later(covered(answering, version, memory, ask()))
     })
 }
@@ -55,17 +54,17 @@ const INLINE_BYTES_MAX: usize = 1 << 20;
 /// Calls `start` once `bytes` have been taken for its response: at once if they are there, else the
 /// connection starts no other request until they are.
 pub(crate) fn with_memory(
-    broker: &Arc<Broker>,
+    session: &Session,
     bytes: usize,
     start: impl FnOnce(AnswerPermit) -> Outcome + Send + 'static,
 ) -> Outcome {
-    let outcome = if let Some(memory) = broker.answer_memory.try_take(bytes) {
+    let outcome = if let Some(memory) = session.response_memory().try_take(bytes) {
         start(memory)
     } else {
-        let broker = Arc::clone(broker);
+        let session = session.clone();
         Outcome::Serial(Box::pin(async move {
-            let memory = broker.answer_memory.take(bytes).await;
-            memory.map_or_else(|| Outcome::Close(no_room(bytes)), start)
+            let memory = session.response_memory().take(bytes).await;
+            memory.map_or_else(|| Outcome::Close(oversized::out_of_memory(bytes)), start)
         }))
     };
     if bytes > INLINE_BYTES_MAX { offload::outcome(outcome) } else { outcome }
@@ -74,23 +73,27 @@ pub(crate) fn with_memory(
 /// As [`later`], for an answer whose length only the shard knows: `len` tells it from the message, whose long parts are those of the
 /// shard's state. Memory for the encoded form is taken before there is one.
 pub fn later_covered<M: Encodable + Send + 'static>(
-    broker: &Arc<Broker>,
+    session: &Session,
     version: i16,
     response: impl Future<Output = M> + Send + 'static,
     len: fn(&M) -> usize,
 ) -> Outcome {
-    let broker = Arc::clone(broker);
+    let session = session.clone();
     Outcome::Later(Box::pin(async move {
         let response = response.await;
         let bytes = len(&response);
-        let memory = broker.answer_memory.take(bytes).await.ok_or_else(|| no_room(bytes))?;
-        let reply = covered(broker, version, memory, std::future::ready(response));
+        let memory = session
+            .response_memory()
+            .take(bytes)
+            .await
+            .ok_or_else(|| oversized::out_of_memory(bytes))?;
+        let reply = covered(session, version, memory, std::future::ready(response));
         if bytes > INLINE_BYTES_MAX { offload::drive(reply).await } else { reply.await }
     }))
 }
 
 fn covered<M: Encodable>(
-    broker: Arc<Broker>,
+    session: Session,
     version: i16,
     memory: AnswerPermit,
     response: impl Future<Output = M> + Send + 'static,
@@ -99,17 +102,11 @@ fn covered<M: Encodable>(
         let response = response.await;
         // The last resort: handlers and coordinators refuse with an error code before this.
         let bytes = response.compute_size(version).unwrap_or(0);
-        if bytes > broker.answer_memory.response_bytes_max() {
+        if bytes > session.response_memory().response_bytes_max() {
             return Err(Disconnect(format!("{bytes} bytes: {}", oversized::MESSAGE)));
         }
         Ok(codec::encode(&response, version)?.covered_by(memory))
     })
-}
-
-fn no_room(bytes: usize) -> Disconnect {
-    Disconnect(format!(
-        "no room in the byte budget for an answer of {bytes} bytes (highwater.memory.bytes)"
-    ))
 }
 
 /// The outcome of a request whose effect waits in the queue of a shard.

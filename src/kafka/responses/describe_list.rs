@@ -5,16 +5,16 @@
 //! From the entry on that would make it too large, entries get [`oversized::CODE`].
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::protocol::Encodable;
 
 use super::{coordinators, oversized};
-use crate::broker::{AnswerPermit, BoxFuture, Broker};
+use crate::broker::session::Session;
+use crate::broker::{AnswerPermit, BoxFuture};
 use crate::kafka::codec::lift::Element;
 use crate::kafka::handler::{Disconnect, Outcome, Response, ResponsePart};
-use crate::kafka::wire::Writer;
+use crate::types::wire::Writer;
 
 /// A row of an entry (a partition) in a coordinator's reply, and encoded.
 pub(crate) const ROW_BYTES: usize = 128;
@@ -56,33 +56,33 @@ pub(crate) trait Entries: Send + 'static {
     type Asked: Send + 'static;
     type Entry: Encodable + Send + 'static;
 
-    fn size(&self, broker: &Broker, asked: &Self::Asked) -> EntrySize;
+    fn size(&self, session: &Session, asked: &Self::Asked) -> EntrySize;
     /// The command is in its coordinator's queue when this returns.
-    fn ask(&self, broker: &Arc<Broker>, asked: &Self::Asked) -> BoxFuture<Self::Entry>;
+    fn ask(&self, session: &Session, asked: &Self::Asked) -> BoxFuture<Self::Entry>;
     /// The entry with [`oversized::CODE`].
     fn refuse(&self, asked: Self::Asked) -> Self::Entry;
 }
 
 /// The outcome of a request for `asked`, which has no repeats.
 pub(crate) fn respond<E: Entries>(
-    broker: &Arc<Broker>,
+    session: &Session,
     version: i16,
     entries: E,
     asked: Vec<E::Asked>,
 ) -> Outcome {
-    let sized = |asked| (entries.size(broker, &asked), asked);
+    let sized = |asked| (entries.size(session, &asked), asked);
     let unasked: VecDeque<_> = asked.into_iter().map(sized).collect();
-    let window_bytes_max = broker.answer_memory.limit_bytes() / WINDOW_SHARE;
-    let bytes = memory_bytes(broker, unasked.iter().map(|(size, _)| *size), window_bytes_max);
+    let window_bytes_max = session.response_memory().limit_bytes() / WINDOW_SHARE;
+    let bytes = memory_bytes(session, unasked.iter().map(|(size, _)| *size), window_bytes_max);
     let mut list = List {
-        broker: Arc::clone(broker),
+        session: session.clone(),
         version,
         entries,
         unasked,
         window: VecDeque::new(),
         window_bytes_max,
     };
-    coordinators::with_memory(broker, bytes, move |memory| {
+    coordinators::with_memory(session, bytes, move |memory| {
         list.fill_window();
         // Later requests of the connection must not overtake entries that are still to be asked.
         if list.unasked.is_empty() {
@@ -95,7 +95,7 @@ pub(crate) fn respond<E: Entries>(
 
 /// The encoded response and the replies that are outstanding at a time.
 fn memory_bytes(
-    broker: &Broker,
+    session: &Session,
     sizes: impl Iterator<Item = EntrySize>,
     window_bytes_max: usize,
 ) -> usize {
@@ -107,12 +107,12 @@ fn memory_bytes(
         largest = size.reply_bytes().max(largest);
     }
     encoded
-        + state.min(broker.coordinator_memory.bytes())
+        + state.min(session.coordinator_state_bytes())
         + replies.min(window_bytes_max.max(largest))
 }
 
 struct List<E: Entries> {
-    broker: Arc<Broker>,
+    session: Session,
     version: i16,
     entries: E,
     unasked: VecDeque<(EntrySize, E::Asked)>,
@@ -130,7 +130,7 @@ impl<E: Entries> List<E> {
             if bytes > self.window_bytes_max && !self.window.is_empty() {
                 return self.unasked.push_front((size, asked));
             }
-            let reply = self.entries.ask(&self.broker, &asked);
+            let reply = self.entries.ask(&self.session, &asked);
             self.window.push_back((size, asked, reply));
         }
     }
@@ -142,7 +142,7 @@ impl<E: Entries> List<E> {
             let entry = reply.await;
             // An entry that cannot be sized cannot be encoded either, which says why.
             let len = entry.compute_size(version).unwrap_or(0);
-            if oversized::refuses(&self.broker, E::API, pieces.len + len) {
+            if oversized::refuses(&self.session, E::API, pieces.len + len) {
                 pieces.put(&self.entries.refuse(asked), 0)?;
                 break;
             }

@@ -9,11 +9,12 @@ use bytes::{Buf as _, BytesMut};
 use kafka_protocol::protocol::Encodable;
 
 use super::{coordinators, oversized};
-use crate::broker::{Broker, Coordinated};
+use crate::broker::Coordinated;
+use crate::broker::session::Session;
 use crate::coordinator::runtime::ShardView;
 use crate::kafka::handler::{Disconnect, Outcome, Response};
-use crate::kafka::wire::Writer;
 use crate::kafka::{ErrorCode, codec};
+use crate::types::wire::Writer;
 
 /// The longest encoding of an array length.
 const LENGTH_BYTES_MAX: usize = 5;
@@ -50,25 +51,25 @@ struct Rows {
 }
 
 /// The outcome of a request for a list.
-pub(crate) async fn respond<L: Listing>(broker: Arc<Broker>, version: i16, listing: L) -> Outcome {
-    let response = build(&broker, version, Arc::new(listing)).await;
+pub(crate) async fn respond<L: Listing>(session: Session, version: i16, listing: L) -> Outcome {
+    let response = build(&session, version, Arc::new(listing)).await;
     Outcome::Later(Box::pin(std::future::ready(response)))
 }
 
 async fn build<L: Listing>(
-    broker: &Broker,
+    session: &Session,
     version: i16,
     listing: Arc<L>,
 ) -> Result<Response, Disconnect> {
     let failed = |code| codec::encode(&listing.empty(Some(code)), version);
-    let measured = visit(broker, version, &listing, None).await;
+    let measured = visit(session, version, &listing, None).await;
     if let Some(code) = measured.error {
         return failed(code);
     }
-    if oversized::refuses(broker, L::API, measured.bytes) {
+    if oversized::refuses(session, L::API, measured.bytes) {
         return failed(oversized::CODE);
     }
-    let Some(memory) = broker.answer_memory.take(measured.bytes).await else {
+    let Some(memory) = session.response_memory().take(measured.bytes).await else {
         return failed(ErrorCode::CoordinatorNotAvailable);
     };
     let mut empty = BytesMut::new();
@@ -80,7 +81,7 @@ async fn build<L: Listing>(
     // The slack is for rows that were added since they were measured.
     let mut buffer = BytesMut::with_capacity(head_room + measured.bytes + measured.bytes / 64 + 1);
     buffer.resize(head_room, 0);
-    let Rows { buffer, count, error, .. } = visit(broker, version, &listing, Some(buffer)).await;
+    let Rows { buffer, count, error, .. } = visit(session, version, &listing, Some(buffer)).await;
     if let Some(code) = error {
         return failed(code);
     }
@@ -104,7 +105,7 @@ fn framed(mut buffer: BytesMut, count: usize, empty: &[u8], is_flexible: bool) -
 }
 
 async fn visit<L: Listing>(
-    broker: &Broker,
+    session: &Session,
     version: i16,
     listing: &Arc<L>,
     buffer: Option<BytesMut>,
@@ -117,7 +118,7 @@ async fn visit<L: Listing>(
         }
     };
     let (mut rows, shards) =
-        broker.fold_shards(Rows { buffer, ..Rows::default() }, add_shard).await;
+        session.fold_shards(Rows { buffer, ..Rows::default() }, add_shard).await;
     for shard in shards {
         let visited = match shard {
             Ok(inspected) if rows.buffer.is_some() => inspected.durable().await,

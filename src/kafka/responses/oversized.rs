@@ -2,7 +2,7 @@
 
 use kafka_protocol::protocol::Encodable;
 
-use crate::broker::Broker;
+use crate::broker::session::Session;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, codec};
 
 /// What a client gets instead. Clients do not retry it, and a retry would not help.
@@ -13,22 +13,20 @@ pub(crate) const MESSAGE: &str = "The response would be too large for the broker
     (highwater.memory.bytes); ask for less in one request.";
 
 /// True if a response of `bytes` to `api` must not be built. The refusal is logged.
-pub(crate) fn refuses(broker: &Broker, api: &str, bytes: usize) -> bool {
-    exceeds(broker, api, bytes, broker.answer_memory.response_bytes_max())
+pub(crate) fn refuses(session: &Session, api: &str, bytes: usize) -> bool {
+    exceeds(session, api, bytes, session.response_memory().response_bytes_max())
 }
 
 /// As [`refuses`], for an API with a lower limit of its own.
-pub(crate) fn exceeds(broker: &Broker, api: &str, bytes: usize, limit: usize) -> bool {
+pub(crate) fn exceeds(session: &Session, api: &str, bytes: usize, limit: usize) -> bool {
     if bytes > limit
-        && broker.answer_memory.refusal_warning.is_due(broker.env.clock.monotonic().as_secs())
+        && session.response_memory().refusal_warning.is_due(session.clock().monotonic().as_secs())
     {
         tracing::warn!(
-            api,
-            bytes,
-            limit,
-            "response is too large for the memory budget and is refused with POLICY_VIOLATION; \
-             ask for less in one request or raise highwater.memory.bytes"
-        );
+                   api,
+        caller = %session.caller(), bytes, limit, "response is too large for the memory budget and is refused with POLICY_VIOLATION; \
+                    ask for less in one request or raise highwater.memory.bytes"
+               );
     }
     bytes > limit
 }
@@ -45,4 +43,12 @@ pub(crate) fn reply<M: Encodable>(
     } else {
         Outcome::Close(Disconnect(MESSAGE.to_owned()))
     }
+}
+
+/// Closes the connection of a request that timed out while waiting for response memory.
+pub(crate) fn out_of_memory(bytes: usize) -> Disconnect {
+    Disconnect(format!(
+        "timed out waiting for {bytes} bytes of memory for a response; raise \
+         highwater.memory.bytes if this repeats"
+    ))
 }

@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use crate::broker::Broker;
 use crate::broker::configs::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, KeyChange, ResourceChange, ResourceName,
     ResourceType,
 };
+use crate::broker::session::Session;
 use crate::broker::topics::Mode;
 use crate::kafka::ErrorCode;
 
@@ -30,11 +30,11 @@ pub(crate) fn mode(validate_only: bool) -> Mode {
 }
 
 /// Makes the changes; the answers stand in the order of the request. Blocks.
-pub(crate) fn make(broker: &Broker, asked: Vec<Asked>, mode: Mode) -> Vec<Told> {
+pub(crate) fn make(session: &Session, asked: Vec<Asked>, mode: Mode) -> Vec<Told> {
     let heads: Vec<(i8, String)> =
         asked.iter().map(|a| (a.resource_type, a.name.clone())).collect();
     let known = asked.into_iter().filter_map(change_of).collect();
-    let mut outcomes = broker.alter_configs(AlterConfigs { resources: known, mode }).into_iter();
+    let mut outcomes = session.alter_configs(AlterConfigs { resources: known, mode }).into_iter();
     let repeated = repeated(&heads);
     let mut tell = |(resource_type, name): (i8, String)| {
         let (code, message) = match ResourceType::from_code(resource_type) {

@@ -13,9 +13,10 @@ use kafka_protocol::messages::{
     OffsetCommitResponse, OffsetDeleteResponse, SyncGroupResponse, TxnOffsetCommitResponse,
 };
 
-use crate::broker::Broker;
+use crate::broker::session::{GroupRequestError, Session};
 use crate::coordinator::groups::{Call, Client, GroupCommand, GroupReply};
-use crate::kafka::handler::Request;
+use crate::kafka::ErrorCode;
+use crate::kafka::request::RequestContext;
 use crate::kafka::responses::coordinators::{Asked, code};
 
 /// What a shard answers to one kind of command.
@@ -53,11 +54,23 @@ answers! {
     List(Vec<ListedGroup>),
 }
 
-/// Sends a command to the shard of `group`. It stands in the shard's queue when this returns, so that the requests of a
-/// connection take effect in their order.
-pub fn ask<A: Answer>(broker: &Arc<Broker>, group: &str, command: GroupCommand) -> Asked<A> {
-    let reply = broker.group_call(group, command);
-    Box::pin(async move { reply.await.map(expected).map_err(|error| code(&error)) })
+/// Sends `command` to the coordinator of `group`. The command is queued before this returns, so
+/// the requests of a connection take effect in order.
+pub fn send<A: Answer>(session: &Session, group: &str, command: GroupCommand) -> Asked<A> {
+    try_send(session, group, command).unwrap_or_else(|code| Box::pin(std::future::ready(Err(code))))
+}
+
+/// Like [`send`], but fails immediately if the request is rejected before it is queued.
+pub fn try_send<A: Answer>(
+    session: &Session,
+    group: &str,
+    command: GroupCommand,
+) -> Result<Asked<A>, ErrorCode> {
+    let reply = session.group_request(group, command).map_err(|error| match error {
+        GroupRequestError::EmptyGroupId => ErrorCode::InvalidGroupId,
+        GroupRequestError::ConsumerProtocolDisabled => ErrorCode::UnsupportedVersion,
+    })?;
+    Ok(Box::pin(async move { reply.await.map(expected).map_err(|error| code(&error)) }))
 }
 
 fn expected<A: Answer>(reply: GroupReply) -> A {
@@ -65,9 +78,11 @@ fn expected<A: Answer>(reply: GroupReply) -> A {
 }
 
 /// `body` as a shard takes it.
-pub fn call<R>(request: &Request, body: R) -> Call<R> {
-    let client =
-        Client { id: Arc::clone(&request.client_id), host: host(request.peer.address.ip()) };
+pub fn call<R>(request: &RequestContext, body: R) -> Call<R> {
+    let client = Client {
+        id: Arc::clone(&request.client_id),
+        host: host(request.session.caller().address.ip()),
+    };
     Call { version: request.version, client, request: body }
 }
 

@@ -1,8 +1,9 @@
 //! Topics and partitions of which some are refused before the coordinator is asked: those that do not exist.
 
-use crate::kafka::codec::TopicKey;
-use crate::kafka::{ErrorCode, codec};
-use crate::metadata::{Image, Topic};
+use crate::broker::session::{MetadataView, TopicRef};
+use crate::kafka::ErrorCode;
+use crate::kafka::codec::{self, TopicKey};
+use crate::metadata::Topic;
 use crate::types::PartitionIndex;
 
 /// One topic as a request names it.
@@ -20,13 +21,14 @@ pub(crate) struct AskedTopic {
 impl AskedTopic {
     /// Looks up what a request names.
     pub(crate) fn of(
-        image: &Image,
+        metadata: &MetadataView,
         key: TopicKey<'_>,
         partitions: impl Iterator<Item = i32>,
     ) -> Self {
-        let (topic, unknown) = match key {
-            TopicKey::Name(name) => (image.topic(name), ErrorCode::UnknownTopicOrPartition),
-            TopicKey::Id(id) => (image.topic_by_id(id), ErrorCode::UnknownTopicId),
+        let topic = metadata.topic_for_read(topic_ref(key));
+        let unknown = match key {
+            TopicKey::Name(_) => ErrorCode::UnknownTopicOrPartition,
+            TopicKey::Id(_) => ErrorCode::UnknownTopicId,
         };
         let refusal = |index| match topic {
             Some(topic) => refusal_of(topic, index),
@@ -66,5 +68,13 @@ fn refusal_of(topic: &Topic, index: i32) -> Option<ErrorCode> {
     match topic.partition(PartitionIndex::new(index)) {
         Some(_) => None,
         None => Some(ErrorCode::UnknownTopicOrPartition),
+    }
+}
+
+/// Converts a topic as the codec reads it into a topic as the session takes it.
+pub(crate) fn topic_ref(key: TopicKey<'_>) -> TopicRef<'_> {
+    match key {
+        TopicKey::Name(name) => TopicRef::Name(name),
+        TopicKey::Id(id) => TopicRef::Id(id),
     }
 }

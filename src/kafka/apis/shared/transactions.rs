@@ -1,16 +1,10 @@
 //! What the handlers of the transaction APIs share: the way to the shard of a transactional id and back, and which code says what
 //! went wrong.
 
-use std::sync::Arc;
-
-use crate::broker::Broker;
-use crate::coordinator::TransactionalId;
-use crate::coordinator::transactions::{
-    TransactionCommand, TransactionError, TransactionReply, TransactionState,
-};
+use crate::broker::session::{TransactionRequestError, TransactionResult};
+use crate::coordinator::transactions::{TransactionError, TransactionState};
 use crate::kafka::ErrorCode;
 use crate::kafka::responses::coordinators;
-use crate::kafka::responses::coordinators::Asked;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 /// Which of the newer codes a version of an API knows.
@@ -23,9 +17,21 @@ pub struct Codes {
 }
 
 impl Codes {
+    /// For an API whose every version has both codes.
+    pub const ALL: Self = Self { fenced: true, abortable: true };
+
     /// Those of `version` of an API that knows PRODUCER_FENCED and TRANSACTION_ABORTABLE from these versions on.
     pub const fn of(version: i16, fenced_from: i16, abortable_from: i16) -> Self {
         Self { fenced: version >= fenced_from, abortable: version >= abortable_from }
+    }
+
+    /// Replaces the error of `result` with its error code.
+    pub fn translate<T>(self, result: TransactionResult<T>) -> Result<T, ErrorCode> {
+        result.map_err(|error| match error {
+            TransactionRequestError::NotCoordinator => ErrorCode::NotCoordinator,
+            TransactionRequestError::Unavailable(error) => coordinators::code(&error),
+            TransactionRequestError::Rejected(error) => self.code(error),
+        })
     }
 
     /// The code of a refusal.
@@ -44,39 +50,6 @@ impl Codes {
             TransactionError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
         }
     }
-}
-
-/// Sends a command to the shard of `id`. It stands in the shard's queue when this returns, so that the requests of a
-/// connection take effect in their order. `verdict` takes out of the reply what the command asked for.
-pub fn ask<A: Send + 'static>(
-    broker: &Arc<Broker>,
-    id: &TransactionalId,
-    command: TransactionCommand,
-    codes: Codes,
-    verdict: fn(TransactionReply) -> Result<A, TransactionError>,
-) -> Asked<A> {
-    if id.as_str().is_empty() {
-        return refused(ErrorCode::InvalidRequest);
-    }
-    // FindCoordinator makes the topic; whoever has not asked it is sent there, as by Kafka.
-    if broker.transaction_shard(id.as_str()).is_none() {
-        return refused(ErrorCode::NotCoordinator);
-    }
-    let reply = broker.transaction_call(id.as_str(), command);
-    Box::pin(async move {
-        let reply = reply.await.map_err(|error| coordinators::code(&error))?;
-        verdict(reply).map_err(|error| codes.code(error))
-    })
-}
-
-/// An answer that needs no coordinator.
-pub fn refused<A: Send + 'static>(code: ErrorCode) -> Asked<A> {
-    Box::pin(std::future::ready(Err(code)))
-}
-
-/// A reply to another command than the one that was sent: a fault of ours.
-pub fn unexpected(reply: &TransactionReply) -> ! {
-    unreachable!("a shard answers a command with the reply of its name: {reply:?}")
 }
 
 /// A producer as requests name it.

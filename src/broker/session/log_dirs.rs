@@ -1,0 +1,72 @@
+//! Describing log directories and moving partitions between them. Both block on the file system.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use super::Session;
+use crate::broker::{DirectoryUsage, MoveRequestError, PartitionUsage};
+use crate::metadata::PartitionState;
+use crate::types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
+
+impl Session {
+    /// The log directories that were usable at startup, each with its partitions that match
+    /// `is_requested`. A partition that was never written to has no files yet; it is listed as
+    /// empty in the directory that the metadata assigns to it.
+    pub(crate) fn describe_log_dirs(
+        &self,
+        is_requested: impl Fn(&TopicPartition) -> bool,
+    ) -> Vec<DirectoryUsage> {
+        let metadata = self.metadata();
+        let mut directories = self.broker().directory_usage();
+        let mut stored = HashSet::new();
+        for directory in &mut directories {
+            directory.partitions.retain(|partition| is_requested(&partition.name));
+            stored.extend(directory.partitions.iter().map(|partition| partition.name.clone()));
+        }
+        for topic in metadata.topics() {
+            for (state, index) in topic.partitions.iter().zip(0..) {
+                let partition = PartitionIndex::new(index);
+                let name = TopicPartition { topic: topic.name.clone(), partition };
+                if is_requested(&name)
+                    && !stored.contains(&name)
+                    && let Some(directory) = assigned(&mut directories, state, self.node_id())
+                {
+                    let empty =
+                        PartitionUsage { name, bytes: 0, copy_lag: Some(0), is_future: false };
+                    directory.partitions.push(empty);
+                }
+            }
+        }
+        directories
+    }
+
+    /// The log directories that could not be opened at startup.
+    pub(crate) fn failed_log_dirs(&self) -> impl Iterator<Item = &Path> {
+        self.broker().partitions.placement().failed().iter().map(|failed| failed.path.as_path())
+    }
+
+    /// Starts moving a partition to the log directory `path`.
+    pub(crate) fn move_partition(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        path: &str,
+    ) -> Result<(), MoveRequestError> {
+        let Ok(topic) = TopicName::new(topic) else {
+            return Err(self.broker().refuse_move(topic, path));
+        };
+        self.broker().move_partition(&TopicPartition { topic, partition }, path)
+    }
+}
+
+/// The directory that the metadata assigns to a partition, or the first one if it assigns none.
+fn assigned<'a>(
+    directories: &'a mut [DirectoryUsage],
+    partition: &PartitionState,
+    node: BrokerId,
+) -> Option<&'a mut DirectoryUsage> {
+    match partition.directory_of(node) {
+        Some(id) => directories.iter_mut().find(|directory| directory.id == id),
+        None => directories.first_mut(),
+    }
+}

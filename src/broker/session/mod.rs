@@ -1,0 +1,158 @@
+//! The boundary between the front ends and the broker.
+//!
+//! A front end (the Kafka protocol, HTTP) reaches data and metadata only through a [`Session`],
+//! which knows who is calling. A rule that must hold for every front end is enforced here, such as
+//! the ban on writing to internal topics. This is also the only layer that sees both the caller and
+//! the resource, so authorization, quotas and routing to a leader belong here. At present every
+//! caller is anonymous and has all rights.
+//!
+//! Operations take resource names and resolve them internally, through lookups that name their
+//! intent (for write, for read, for describe). A front end never holds the metadata image or the
+//! [`Broker`]. Protocol versions and error codes stay in the front end.
+
+mod cluster;
+mod configs;
+mod fetch;
+mod groups;
+mod log_dirs;
+mod metadata;
+mod monitoring;
+mod offsets;
+mod produce;
+mod resources;
+mod shards;
+mod topics;
+mod transactions;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+pub(crate) use self::cluster::{Node, ResourceKind};
+pub(crate) use self::fetch::FetchOptions;
+pub(crate) use self::groups::GroupRequestError;
+pub(crate) use self::metadata::{MetadataView, TopicRef};
+pub(crate) use self::monitoring::{BrokerStats, MemoryStats, PartitionStats};
+pub(crate) use self::offsets::{OffsetLookup, RecordDeletion};
+pub(crate) use self::produce::{ProduceOptions, ProduceRequestError};
+pub(crate) use self::transactions::{
+    TransactionRequestError, TransactionResult, TxnPartitionError, TxnRequester,
+};
+use crate::broker::{Broker, Step};
+use crate::env::Clock;
+
+/// One caller's access to the broker.
+///
+/// A Kafka connection owns one session; the HTTP gateway opens one for each request. Cloning costs
+/// one reference count, which is not shared with other sessions.
+#[derive(Clone, Debug)]
+pub(crate) struct Session(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    broker: Arc<Broker>,
+    caller: Caller,
+}
+
+impl Session {
+    pub(crate) fn new(broker: Arc<Broker>, caller: Caller) -> Self {
+        Self(Arc::new(Inner { broker, caller }))
+    }
+
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.0.caller
+    }
+
+    /// Private to this module: front ends must not be able to bypass the session.
+    fn broker(&self) -> &Arc<Broker> {
+        &self.0.broker
+    }
+}
+
+/// Opens sessions for a front end that accepts callers but must not hold the [`Broker`] itself.
+#[derive(Clone, Debug)]
+pub(crate) struct SessionFactory {
+    broker: Arc<Broker>,
+}
+
+impl SessionFactory {
+    pub(crate) fn new(broker: Arc<Broker>) -> Self {
+        Self { broker }
+    }
+
+    pub(crate) fn open(&self, caller: Caller) -> Session {
+        Session::new(Arc::clone(&self.broker), caller)
+    }
+
+    /// The broker's clock, for timeouts that run before a session exists.
+    pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
+        &self.broker.env.clock
+    }
+}
+
+/// Who is calling, and from where.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    pub(crate) principal: Principal,
+    /// The client's address.
+    pub(crate) address: SocketAddr,
+    pub(crate) listener: ListenerId,
+}
+
+impl Caller {
+    /// A caller that has not authenticated.
+    pub(crate) fn anonymous(address: SocketAddr, listener: ListenerId) -> Self {
+        Self { principal: Principal::Anonymous, address, listener }
+    }
+}
+
+impl fmt::Display for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.principal, self.address)
+    }
+}
+
+/// The identity of a caller (Kafka's `KafkaPrincipal`).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Principal {
+    Anonymous,
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Anonymous => f.write_str("User:ANONYMOUS"),
+        }
+    }
+}
+
+/// The listener that accepted a caller's connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ListenerId {
+    /// An index into the `listeners` setting.
+    Kafka(usize),
+    Http,
+}
+
+/// The failure of an operation that only the leader of a partition can perform.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LeaderError<E> {
+    /// The partition exists, but this broker does not lead it.
+    NotLeader,
+    Failed(E),
+}
+
+/// Applies `map` to the result of `step`, keeping its phases.
+fn map_step<T: Send + 'static, U: Send + 'static>(
+    step: Step<T>,
+    map: impl FnOnce(T) -> U + Send + 'static,
+) -> Step<U> {
+    match step {
+        Step::Now(result) => Step::Now(map(result)),
+        Step::Later(result) => Step::later(async move { map(result.await) }),
+        Step::Serial(effect) => Step::serial(async move { map_step(effect.await, map) }),
+    }
+}
+
+#[cfg(test)]
+mod tests;

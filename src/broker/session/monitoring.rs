@@ -1,0 +1,108 @@
+//! Health, metrics and statistics. Nothing here opens a log.
+
+use super::Session;
+use crate::broker::{BoxFuture, GroupScrape, OpenTransactions};
+use crate::observe::{Health, Metrics};
+use crate::types::{Offset, TopicPartition};
+
+/// Broker-wide values that are computed when they are requested.
+#[derive(Debug)]
+pub(crate) struct BrokerStats {
+    /// The advertised `host:port` of each Kafka listener.
+    pub(crate) advertised_addresses: Vec<String>,
+    pub(crate) offline_log_dirs: usize,
+    pub(crate) partitions_with_late_transactions: usize,
+    /// Idle producers removed from producer state for lack of memory, since startup.
+    pub(crate) producers_evicted: u64,
+    /// Batches rejected because producer state was at its memory limit, since startup.
+    pub(crate) producer_batches_rejected: u64,
+    /// Idle transactional ids expired early for lack of memory, since startup.
+    pub(crate) transactional_ids_evicted: u64,
+}
+
+/// The use of the memory budget, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MemoryStats {
+    pub(crate) limit: usize,
+    pub(crate) tail_cache: usize,
+    /// Includes state that the coordinators have loaded beyond their share of the budget.
+    pub(crate) coordinators: usize,
+    /// Everything else in the budget, except for large responses.
+    pub(crate) requests: usize,
+}
+
+/// The offsets and size of a partition whose log is open.
+#[derive(Debug)]
+pub(crate) struct PartitionStats {
+    pub(crate) partition: TopicPartition,
+    pub(crate) log_start_offset: Offset,
+    pub(crate) last_stable_offset: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) size_bytes: u64,
+}
+
+impl Session {
+    pub(crate) fn health(&self) -> &Health {
+        &self.broker().health
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.broker().metrics
+    }
+
+    pub(crate) fn broker_stats(&self) -> BrokerStats {
+        let broker = self.broker();
+        let listeners = broker.settings.listeners.iter();
+        let addresses = listeners.map(|l| format!("{}:{}", l.advertised_host, l.advertised_port));
+        BrokerStats {
+            advertised_addresses: addresses.collect(),
+            offline_log_dirs: broker.partitions.placement().offline_count(),
+            partitions_with_late_transactions: broker.partitions_with_late_transactions(),
+            producers_evicted: broker.producer_memory().evicted.get(),
+            producer_batches_rejected: broker.producer_memory().refused.get(),
+            transactional_ids_evicted: broker.coordinator_memory.evictions(),
+        }
+    }
+
+    pub(crate) fn memory_stats(&self) -> MemoryStats {
+        let broker = self.broker();
+        let tail_cache = broker.partitions.tail_bytes();
+        let attributed = tail_cache
+            + broker.coordinator_memory.counted_bytes()
+            + self.response_memory().used_bytes();
+        MemoryStats {
+            limit: broker.budget.limit_bytes(),
+            tail_cache,
+            coordinators: self.coordinator_state_bytes(),
+            requests: broker.budget.used_bytes().saturating_sub(attributed),
+        }
+    }
+
+    /// The partitions whose log is open, sorted by topic and index.
+    pub(crate) fn partition_stats(&self) -> Vec<PartitionStats> {
+        let open = self.broker().partitions.open_partitions();
+        let stats = open.iter().map(|partition| {
+            let offsets = partition.ends();
+            PartitionStats {
+                partition: partition.name(),
+                log_start_offset: offsets.view.log_start,
+                last_stable_offset: offsets.last_stable_offset,
+                high_watermark: offsets.high_watermark,
+                size_bytes: offsets.view.size_bytes(),
+            }
+        });
+        let mut stats: Vec<_> = stats.collect();
+        stats.sort_by(|a, b| a.partition.cmp(&b.partition));
+        stats
+    }
+
+    /// The state and lag of groups. Waits while coordinator shards are loading.
+    pub(crate) async fn group_stats(&self) -> GroupScrape {
+        self.broker().scrape_groups().await
+    }
+
+    /// Waits while coordinator shards are loading.
+    pub(crate) fn open_transactions(&self) -> BoxFuture<OpenTransactions> {
+        self.broker().open_transactions()
+    }
+}

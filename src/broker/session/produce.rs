@@ -1,0 +1,106 @@
+//! Appending record batches, and the rules about who may write where.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Session, TopicRef};
+use crate::broker::topics::is_internal;
+use crate::broker::{Acks, Lookup, Produce, ProduceBatch, ProduceTransaction, Produced, Step};
+use crate::log::{BatchRejection, begins_transactional};
+use crate::types::{Offset, PartitionIndex};
+
+/// The client id that may write to internal topics (Kafka's `AdminUtils.ADMIN_CLIENT_ID`).
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// The parts of a produce request that apply to all of its partitions.
+#[derive(Debug)]
+pub(crate) struct ProduceOptions<'a> {
+    /// Empty if the front end has no client ids.
+    pub(crate) client_id: &'a str,
+    pub(crate) acks: Acks,
+    /// The longest wait for durability. An append that times out is not undone.
+    pub(crate) timeout: Duration,
+    pub(crate) zstd_allowed: bool,
+    /// Set if the producer has a transactional id.
+    pub(crate) transaction: Option<ProduceTransaction>,
+    /// The number of partitions in the request; only used to size an allocation.
+    pub(crate) partition_count: usize,
+}
+
+/// Why a produce request fails as a whole. Nothing has been appended.
+#[derive(Debug)]
+pub(crate) enum ProduceRequestError {
+    /// The framing of a partition's first batch is invalid.
+    Corrupt(BatchRejection),
+    /// A batch is transactional, but the request has no transactional id.
+    MissingTransactionalId,
+}
+
+impl Session {
+    /// Appends the records of each partition. The results are in the order of `topics`.
+    pub(crate) fn produce<'t, P>(
+        &self,
+        options: ProduceOptions<'_>,
+        topics: impl Iterator<Item = (TopicRef<'t>, P)>,
+    ) -> Result<Step<Produced>, ProduceRequestError>
+    where
+        P: Iterator<Item = (PartitionIndex, Bytes)>,
+    {
+        let ProduceOptions { client_id, acks, timeout, zstd_allowed, transaction, .. } = options;
+        let mut batches = Vec::with_capacity(options.partition_count);
+        for (topic, partitions) in topics {
+            let is_writable = self.is_writable(topic, client_id);
+            for (partition, records) in partitions {
+                let batch = ProduceBatch::new(self.find_for_write(topic, partition), records);
+                batches.push(if is_writable { batch } else { batch.to_internal_topic() });
+            }
+        }
+        check_transactional_id(&batches, transaction.as_ref())?;
+        Ok(self.broker().produce(Produce { acks, timeout, zstd_allowed, transaction, batches }))
+    }
+
+    /// The log start offset to report with a rejected batch, or `None` if the log is not open. A
+    /// log that has rejected a batch is open.
+    pub(crate) fn log_start_offset_for_write(
+        &self,
+        topic: TopicRef<'_>,
+        partition: PartitionIndex,
+    ) -> Option<Offset> {
+        match self.find_for_write(topic, partition) {
+            Lookup::Open(partition) => Some(partition.ends().view.log_start),
+            Lookup::Closed(_) | Lookup::Unknown => None,
+        }
+    }
+
+    fn find_for_write(&self, topic: TopicRef<'_>, partition: PartitionIndex) -> Lookup {
+        self.find(topic, partition)
+    }
+
+    /// Only the coordinators write to internal topics. Like Kafka, this exempts the admin tools,
+    /// which are recognized by their client id.
+    fn is_writable(&self, topic: TopicRef<'_>, client_id: &str) -> bool {
+        let internal = match topic {
+            TopicRef::Name(name) => is_internal(name),
+            TopicRef::Id(_) => {
+                self.metadata().topic(topic).is_some_and(|topic| is_internal(topic.name.as_str()))
+            }
+        };
+        !internal || client_id == ADMIN_CLIENT_ID
+    }
+}
+
+/// Checks that a request with transactional records has a transactional id. As in Kafka, the first
+/// batch of each partition is inspected until a transactional one is found, and invalid framing up
+/// to that point fails the whole request.
+fn check_transactional_id(
+    batches: &[ProduceBatch],
+    transaction: Option<&ProduceTransaction>,
+) -> Result<(), ProduceRequestError> {
+    for batch in batches {
+        if begins_transactional(&batch.records).map_err(ProduceRequestError::Corrupt)? {
+            return transaction.map(drop).ok_or(ProduceRequestError::MissingTransactionalId);
+        }
+    }
+    Ok(())
+}

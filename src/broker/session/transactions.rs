@@ -1,0 +1,259 @@
+//! Producer ids and transactions.
+//!
+//! An operation that returns a future has queued its command at the transaction coordinator before
+//! it returns, so a caller's requests take effect in order.
+
+use std::future::ready;
+
+use super::{LeaderError, MetadataView, Session, TopicRef, map_step};
+use crate::broker::topics::is_internal;
+use crate::broker::{
+    BoxFuture, CONSUMER_OFFSETS, CoordinatorError, DescribeProducersError, MarkError, Step,
+    WriteMarker,
+};
+use crate::coordinator::TransactionalId;
+use crate::coordinator::transactions::{
+    End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
+    TransactionReply,
+};
+use crate::log::ActiveProducer;
+use crate::metadata::MetadataError;
+use crate::types::{
+    PartitionIndex, ProducerEpoch, ProducerIdAndEpoch, TopicName, TopicPartition,
+    TransactionVersion,
+};
+
+pub(crate) type TransactionResult<T> = Result<T, TransactionRequestError>;
+
+/// Why a request about a transaction or a producer id failed.
+#[derive(Debug)]
+pub(crate) enum TransactionRequestError {
+    /// `__transaction_state` does not exist yet. As in Kafka, the client must find its coordinator
+    /// first, which creates the topic.
+    NotCoordinator,
+    /// The coordinator did not respond.
+    Unavailable(CoordinatorError),
+    Rejected(TransactionError),
+}
+
+/// Who wants to add a partition to a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TxnRequester {
+    Client,
+    /// A partition leader, on behalf of a producer (KIP-890).
+    Broker,
+}
+
+/// Why a partition cannot be added to a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TxnPartitionError {
+    InternalTopic,
+    UnknownPartition,
+}
+
+impl MetadataView {
+    /// Finds a partition in order to write to it in a transaction. Clients may not add partitions of
+    /// internal topics.
+    pub(crate) fn partition_for_transaction(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        requester: TxnRequester,
+    ) -> Result<TopicPartition, TxnPartitionError> {
+        if requester == TxnRequester::Client && is_internal(topic) {
+            return Err(TxnPartitionError::InternalTopic);
+        }
+        self.topic(TopicRef::Name(topic))
+            .filter(|topic| topic.partition(partition).is_some())
+            .map(|topic| TopicPartition { topic: topic.name.clone(), partition })
+            .ok_or(TxnPartitionError::UnknownPartition)
+    }
+}
+
+impl Session {
+    /// Makes a transaction coordinator available, creating `__transaction_state` on first use.
+    pub(crate) fn find_transaction_coordinator(&self) -> Step<Result<(), CoordinatorError>> {
+        self.broker().ensure_transaction_topic()
+    }
+
+    /// Allocates a producer id, with epoch 0, for a producer without a transactional id.
+    pub(crate) fn init_idempotent_producer(&self) -> Step<TransactionResult<ProducerIdAndEpoch>> {
+        map_step(self.broker().next_producer_id(), |id| {
+            Ok(ProducerIdAndEpoch {
+                id: id.map_err(no_producer_ids)?,
+                epoch: ProducerEpoch::new(0),
+            })
+        })
+    }
+
+    /// Allocates or bumps the producer id and epoch of a transactional id.
+    pub(crate) fn init_transactional_producer(
+        &self,
+        init: InitProducer,
+    ) -> Step<TransactionResult<ProducerIdAndEpoch>> {
+        let session = self.clone();
+        let send = move |allocated: Result<(), MetadataError>| match allocated {
+            Ok(()) => Step::Later(session.send_init_producer(init)),
+            Err(error) => Step::Now(Err(no_producer_ids(error))),
+        };
+        // The coordinator cannot wait for a block of producer ids, so one is allocated first.
+        match self.broker().ensure_producer_ids() {
+            Step::Now(allocated) => send(allocated),
+            pending => Step::serial(async move { send(pending.finish().await) }),
+        }
+    }
+
+    /// Adds partitions, found with [`MetadataView::partition_for_transaction`], to a transaction.
+    pub(crate) fn add_partitions_to_txn(
+        &self,
+        partitions: Partitions,
+    ) -> BoxFuture<TransactionResult<()>> {
+        let id = partitions.id.clone();
+        self.send(&id, TransactionCommand::AddPartitions(partitions), |reply| match reply {
+            TransactionReply::AddPartitions(result) => result,
+            other => mismatched(&other),
+        })
+    }
+
+    /// Checks for each partition that it is part of the transaction (KIP-890).
+    pub(crate) fn verify_txn_partitions(
+        &self,
+        partitions: Partitions,
+    ) -> BoxFuture<TransactionResult<Vec<Result<(), TransactionError>>>> {
+        let id = partitions.id.clone();
+        self.send(&id, TransactionCommand::VerifyPartitions(partitions), |reply| match reply {
+            TransactionReply::VerifyPartitions(results) => Ok(results),
+            other => mismatched(&other),
+        })
+    }
+
+    /// Adds the partition of `__consumer_offsets` that stores `group` to a transaction. If the topic
+    /// does not exist it is created first, because the partition depends on its partition count.
+    pub(crate) fn add_offsets_to_txn(
+        &self,
+        id: TransactionalId,
+        producer: ProducerIdAndEpoch,
+        group: &str,
+    ) -> Step<TransactionResult<()>> {
+        if self.broker().group_shard(group).is_some() {
+            return self.add_offsets_partition(id, producer, group);
+        }
+        let (session, group) = (self.clone(), group.to_owned());
+        Step::serial(async move {
+            match session.find_group_coordinator().finish().await {
+                Ok(()) => session.add_offsets_partition(id, producer, &group),
+                Err(error) => Step::Now(Err(TransactionRequestError::Unavailable(error))),
+            }
+        })
+    }
+
+    /// Commits or aborts a transaction, and returns the producer id and epoch for the next one.
+    pub(crate) fn end_txn(&self, end: End) -> BoxFuture<TransactionResult<ProducerIdAndEpoch>> {
+        let id = end.id.clone();
+        self.send(&id, TransactionCommand::End(end), |reply| match reply {
+            TransactionReply::End(result) => result,
+            other => mismatched(&other),
+        })
+    }
+
+    pub(crate) fn describe_transaction(
+        &self,
+        id: &str,
+    ) -> BoxFuture<TransactionResult<TransactionDescription>> {
+        let id = TransactionalId::new(id);
+        self.send(&id, TransactionCommand::Describe(id.clone()), |reply| match reply {
+            TransactionReply::Describe(result) => result,
+            other => mismatched(&other),
+        })
+    }
+
+    /// An estimated upper bound on the memory of a transaction, for sizing a response.
+    pub(crate) fn transaction_state_bytes(&self, id: &str) -> usize {
+        self.broker().transaction_state_bytes(id)
+    }
+
+    /// Writes transaction markers without involving the coordinator. Returns one result for each
+    /// partition of each marker.
+    pub(crate) fn write_txn_markers(
+        &self,
+        markers: Vec<WriteMarker>,
+    ) -> BoxFuture<Vec<Vec<Result<(), MarkError>>>> {
+        self.broker().write_transaction_markers(markers)
+    }
+
+    /// The producer state of a partition. Blocks if the log must be opened.
+    pub(crate) fn describe_producers(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+    ) -> Result<Vec<ActiveProducer>, LeaderError<DescribeProducersError>> {
+        let lookup = self.find(TopicRef::Name(topic), partition);
+        if lookup.lacks_leader() {
+            return Err(LeaderError::NotLeader);
+        }
+        self.broker().describe_producers(lookup).map_err(LeaderError::Failed)
+    }
+
+    fn send_init_producer(
+        &self,
+        init: InitProducer,
+    ) -> BoxFuture<TransactionResult<ProducerIdAndEpoch>> {
+        let id = init.id.clone();
+        self.send(&id, TransactionCommand::InitProducer(init), |reply| match reply {
+            TransactionReply::InitProducer(result) => result,
+            other => mismatched(&other),
+        })
+    }
+
+    fn add_offsets_partition(
+        &self,
+        id: TransactionalId,
+        producer: ProducerIdAndEpoch,
+        group: &str,
+    ) -> Step<TransactionResult<()>> {
+        let Some(partition) = self.broker().group_shard(group) else {
+            return Step::Now(Err(TransactionError::NotAvailable.into()));
+        };
+        let topic = TopicName::new(CONSUMER_OFFSETS).expect("the name is a valid topic name");
+        Step::Later(self.add_partitions_to_txn(Partitions {
+            id,
+            producer,
+            partitions: vec![TopicPartition { topic, partition }],
+            version: TransactionVersion::V1,
+        }))
+    }
+
+    /// Routes `command` to the coordinator of `id`. `extract` takes the result out of the reply.
+    fn send<T: Send + 'static>(
+        &self,
+        id: &TransactionalId,
+        command: TransactionCommand,
+        extract: fn(TransactionReply) -> Result<T, TransactionError>,
+    ) -> BoxFuture<TransactionResult<T>> {
+        if id.as_str().is_empty() {
+            return Box::pin(ready(Err(TransactionError::InvalidRequest.into())));
+        }
+        if self.broker().transaction_shard(id.as_str()).is_none() {
+            return Box::pin(ready(Err(TransactionRequestError::NotCoordinator)));
+        }
+        let reply = self.broker().transaction_call(id.as_str(), command);
+        Box::pin(
+            async move { Ok(extract(reply.await.map_err(TransactionRequestError::Unavailable)?)?) },
+        )
+    }
+}
+
+impl From<TransactionError> for TransactionRequestError {
+    fn from(error: TransactionError) -> Self {
+        Self::Rejected(error)
+    }
+}
+
+fn no_producer_ids(error: MetadataError) -> TransactionRequestError {
+    tracing::error!(%error, "failed to allocate a block of producer ids; the producer must retry");
+    TransactionError::NotAvailable.into()
+}
+
+fn mismatched(reply: &TransactionReply) -> ! {
+    unreachable!("the transaction coordinator's reply does not match the command: {reply:?}")
+}

@@ -1,0 +1,51 @@
+//! What a handler receives and returns.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_protocol::protocol::{Decodable, Message};
+
+use super::codec::{self, lift};
+use super::guard::Field;
+use super::handler::{Disconnect, Outcome};
+use crate::broker::session::Session;
+
+/// Handles the requests of one API.
+pub(crate) type Handler = fn(RequestContext) -> HandlerResult;
+
+/// An error closes the connection without a response, as Kafka does for a malformed request.
+pub(crate) type HandlerResult = Result<Outcome, Disconnect>;
+
+/// A request whose header has been parsed and whose body has passed the guard.
+#[derive(Debug)]
+pub(crate) struct RequestContext {
+    /// A supported version of the API.
+    pub(crate) version: i16,
+    /// From the header; empty if null. Shared between the requests of a connection.
+    pub(crate) client_id: Arc<str>,
+    /// Any slice of the body keeps the whole frame alive, so copy what must outlive the request.
+    pub(crate) body: Bytes,
+    /// The connection's session.
+    pub(crate) session: Session,
+}
+
+impl RequestContext {
+    /// Decodes the body with the generated codec. Strings and bytes are slices of the body.
+    pub(crate) fn decode<M: Decodable>(&self) -> Result<M, Disconnect> {
+        codec::decode_body(self.body.clone(), self.version)
+    }
+
+    /// Like [`Self::decode`], for an API with versions that are newer than the generated codec.
+    /// `layout` locates the newer fields, which are skipped.
+    pub(crate) fn decode_lifted<M: Decodable + Message>(
+        &self,
+        layout: &[Field],
+    ) -> Result<M, Disconnect> {
+        lift::body(self.body.clone(), self.version, layout).map(|(message, _)| message)
+    }
+
+    /// Calls `handler` and turns its error into [`Outcome::Close`].
+    pub(crate) fn handle_with(self, handler: Handler) -> Outcome {
+        handler(self).unwrap_or_else(Outcome::Close)
+    }
+}
