@@ -1,7 +1,6 @@
-"""docs/benchmarks.md with its plot and its figures, and the table in README.md: generated, nothing in them is written by hand.
+"""docs/benchmarks.md with its plot and its figures, and the table in README.md.
 
-What bounds a figure that falls short is told in accounts.md beside this file, under a heading that names its case; the page takes it
-over as long as the figure falls short.
+The prose of the page, and the figures that other tools measure, are in benchmarks.md.in beside this file.
 """
 
 import json
@@ -9,26 +8,29 @@ import platform
 import re
 import subprocess
 from pathlib import Path
+from statistics import median
+from string import Template
 
 from harness.tools import ROOT
 
 from .plot import plot
-from .results import LOUD_CORES
+from .results import LOUD_CORES, number
 
 DOCS = ROOT / "docs"
-FIGURES = DOCS / "benchmarks.json"
-ACCOUNTS = Path(__file__).parent / "accounts.md"
+FIGURES = ROOT / "benches" / "results.json"
+TEMPLATE = Path(__file__).parent / "benchmarks.md.in"
 README = ROOT / "README.md"
 README_BLOCK = re.compile(r"(?<=<!-- benches/compare begins -->\n).*?(?=<!-- benches/compare ends -->)", re.S)
-# Case, durability, figures of the table in README.md.
-SHOWN = (("raw-100B-p6-c8", "os", ("broker_us_per_record", "records_per_s")), ("raw-1024B-p6-c8", "os", ("broker_us_per_record",)),
-         ("raw-100B-zstd", "os", ("broker_us_per_record",)), ("raw-16-partitions", "os", ("broker_us_per_record",)),
-         ("raw-one-record", "os", ("broker_us_per_record",)), ("single", "os", ("p50_ms", "p99_ms")),
-         ("single-fsync", "fsync", ("p50_ms", "p99_ms")), ("rate-20k-100B", "os", ("ack_p99_ms", "broker_us_per_record")),
-         ("rate-20k-100B-fsync", "fsync", ("ack_p99_ms",)), ("catch-up", "os", ("readers4_broker_s_per_gb",)),
-         ("idle-memory", "os", ("memory_mib",)),
-         ("partitions", "os", ("create_s", "memory_mib", "clean_served_s", "killed_served_s")),
-         ("groups", "os", ("first_group_ms", "later_group_ms")), ("start", "os", ("answer_ms", "memory_mib")))
+# Case, figure and title of each row of the table in README.md.
+SHOWN = (("raw-1024B-p6-c8", "records_per_s", "Produce throughput, 1 KiB records, 6 partitions (records/s)"),
+         ("raw-1024B-p6-c8", "broker_us_per_record", "Broker CPU for that load (µs/record)"),
+         ("single", "p99_ms", "Produce latency of a single record, p99 (ms)"),
+         ("partitions", "first_records_s", "First write to each of 10,000 new partitions (s)"),
+         ("start", "answer_ms", "Startup on an empty directory (ms)"),
+         ("start", "memory_mib", "Memory when idle (MiB)"))
+BARE = "bare_us_per_record"
+# Commit and figure. The template has newer measurements of these; remove both when the case is measured again.
+SUPERSEDED = {("d5ea003", "clean_each_asked_s"), ("d5ea003", "killed_each_asked_s")}
 
 
 def write_pages(results):
@@ -40,86 +42,46 @@ def write_pages(results):
 
 
 def page(results, rows):
-    judged = [row for row in rows if row.verdict]
-    short = [row for row in judged if row.verdict == "falls short"]
-    others = [row for row in rows if not row.verdict]
     ours, theirs = [*results.names, "-"][:2]
-    rounds = min(len(of) for runs in results.runs.values() for of in runs.brokers.values())
-    lines = [
-        "# Benchmarks", "",
-        "Written by `benches/compare --write`, which repeats it; nothing here is written by hand but what bounds the figures that "
-        f"fall short. At least {rounds} rounds, {results.minutes:.0f} minutes in all.", "",
-        f"{results.versions[ours]} and {results.versions.get(theirs, '-')} in turn, case by case, with the same client "
-        "([examples/load](../examples/load/main.rs)), on one machine that client and broker share. `os`: both answer from the page "
-        "cache. `fsync`: both sync before they answer (Kafka with `log.flush.interval.messages=1`). Figures are medians of the rounds. "
-        "Each round gives one ratio: their median, least and greatest. Below 1 is less than the other broker, which is good but for "
-        "records and GB a second. Each has its defaults: Kafka receive buffers of 100 KiB, Highwater those of the system, as when it is "
-        "started without a properties file; with 100 KiB, large uncompressed requests cost it up to 30 % more.", "",
-        *machine_lines(results), "",
-        *loud_lines(results),
-        "![Ratios on a logarithmic scale](benchmarks.svg)", "",
-        f"## What must be: {len(judged) - len(short)} of {len(judged)} hold", "",
-        *markdown(results.head(), judged), "",
-        *account_lines(short),
-        "## The rest", "",
-        *markdown(results.head()[:6], others), ""]
-    if results.failures:
-        lines += ["## Failed", "", *(f"- {failure}" for failure in results.failures), ""]
-    lines += ["## The cases", "", "Each is a run of `load`; `--seconds` is a share of 3 unless `benches/compare` is told otherwise. "
-              "`benches/compare NAME --write` measures one again. All figures of all rounds are in "
-              "[benchmarks.json](benchmarks.json).", "",
-              "| name | durability | load | share | commit | day |", "|---|---|---|---|---|---|",
-              *(f"| {case.name} | {durability} | `load {' '.join(map(str, case.load))}` | {case.share:g} | {runs.commit} | {runs.date} |"
-                for case, durability, runs in results.ordered()), ""]
-    return "\n".join(lines)
+    current = [row for row in rows if (results.runs[row.case, row.durability].commit, row.bar.figure) not in SUPERSEDED]
+    tables = {durability: comparison_table(results, [row for row in current if row.durability == durability and row.bar.figure != BARE])
+              for durability in ("os", "fsync")}
+    return Template(TEMPLATE.read_text()).substitute(
+        tables, ours=results.versions[ours].capitalize(), theirs=results.versions.get(theirs, "-"),
+        rounds=min(len(of) for runs in results.runs.values() for of in runs.brokers.values()),
+        machine=" ".join(machine_lines(results)), noisy_cores=f"{LOUD_CORES:g}", cases=command_table(results, rows),
+        failures="".join(f"\nFailed: {failure}\n" for failure in results.failures))
 
 
-def loud_lines(results):
-    loud = [f"{case.name} ({runs.others_cores:.2f})" for case, durability, runs in results.ordered() if runs.is_loud]
-    if loud:
-        yield (f"**Loud**: other processes or the hypervisor took more than {LOUD_CORES:g} of a core while these were measured, and their latencies say "
-               f"little: {', '.join(loud)}. `benches/compare --write --left` measures them again.")
-        yield ""
+def comparison_table(results, rows):
+    lines, last = [], None
+    for row in rows:
+        # A case is named once.
+        title, last = ("" if row.case == last else row.case.title + " †" * row.loud), row.case
+        lines.append([title, *row.cells()[2:6]])
+    return markdown(["Workload", "Metric", *broker_names(results), "Ratio (range)"], lines)
 
 
-def account_lines(short):
-    if not short:
-        return
-    accounts = dict(re.findall(r"^## (\S+)\n+(.*?)\s*(?=^## |\Z)", ACCOUNTS.read_text(), re.M | re.S))
-    yield from ("## What bounds those that fall short", "")
-    # The first heading that fits; cases that share an account are told together.
-    told = {}
-    for row in short:
-        account = next((text for name, text in accounts.items() if re.fullmatch(name, row.case.name)), "No account yet.")
-        told.setdefault(account, []).append(row)
-    for account, rows in told.items():
-        names = unique(row.case.name for row in rows)
-        figures = unique(f"{row.bar.title} ({row.durability})" for row in rows)
-        yield from (f"**{', '.join(names)}**: {'; '.join(figures)}.", "", account, "")
+def command_table(results, rows):
+    bare = {(row.case, row.durability): number(median(row.ours)) for row in rows if row.bar.figure == BARE and row.ours}
+    return markdown(["Case", "Durability", "Arguments", "Bare server CPU, µs/record"],
+                    [[case.name, durability, f"`{' '.join(map(str, case.load))}`", bare.get((case, durability), "")]
+                     for case, durability, _ in results.ordered()])
 
 
-def unique(values):
-    return list(dict.fromkeys(values))
+def broker_names(results):
+    return [name.capitalize() for name in results.head()[3:5]]
 
 
 def markdown(head, rows):
-    yield "| " + " | ".join(head) + " |"
-    yield "|" + "---|" * len(head)
-    last = None
-    for row in rows:
-        cells = row.cells()[:len(head)]
-        if cells[7:] and cells[7].startswith("falls short"):
-            cells[7] = f"**{cells[7]}**"
-        # A case is named once.
-        named, last = (["", ""] if cells[:2] == last else cells[:2]), cells[:2]
-        yield "| " + " | ".join([*named, *cells[2:]]) + " |"
+    lines = ["| " + " | ".join(cells) + " |" for cells in (head, *rows)]
+    return "\n".join([lines[0], "|" + "---|" * len(head), *lines[1:]])
 
 
 def readme_table(results, rows):
-    found = {(row.case.name, row.durability, row.bar.figure): row for row in rows}
-    shown = [found[case, durability, figure] for case, durability, figures in SHOWN for figure in figures
-             if (case, durability, figure) in found]
-    return "\n".join([*markdown(results.head()[:6], shown), ""])
+    found = {(row.case.name, row.bar.figure): row for row in rows if row.durability == "os"}
+    shown = [[title, *found[case, figure].cells()[3:5]] for case, figure, title in SHOWN if (case, figure) in found]
+    return markdown(["", *broker_names(results)], shown) + "\n"
 
 
 def machine():
@@ -139,8 +101,8 @@ def machine():
 def machine_lines(results):
     of = results.machine
     yield (f"Machine: {of['cores']} cores ({of['processor']}), {of['memory_gib']} GiB, {of['kernel']}. {of['java']}, {of['rust']}. "
-           f"One fdatasync after an append of 4 KiB took {of['fdatasync_after_4k_append_p50_ms']:.3f} ms "
-           f"(p99 {of['fdatasync_after_4k_append_p99_ms']:.3f}), a message to another thread and back "
+           f"An `fdatasync` after a 4 KiB append took {of['fdatasync_after_4k_append_p50_ms']:.3f} ms "
+           f"(p99 {of['fdatasync_after_4k_append_p99_ms']:.3f}), and a loopback round trip "
            f"{of['loopback_round_trip_p50_ms']:.3f} ms (p99 {of['loopback_round_trip_p99_ms']:.3f}).")
 
 

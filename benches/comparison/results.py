@@ -1,6 +1,6 @@
 """Figures of all runs, ratios between the brokers, and whether they are what they must be.
 
-They are kept in docs/benchmarks.json, so that a run that was interrupted goes on and cases can be measured again one by one.
+They are kept in benches/results.json, so that a run that was interrupted goes on and cases can be measured again one by one.
 """
 
 import json
