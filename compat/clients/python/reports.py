@@ -1,6 +1,6 @@
 """Public bug reports, tried with real clients: `reports.py BOOTSTRAP [NAME]` prints a line for each, as the other programs do.
 
-The name of a case is that of the report. What is right is said in docs/bug-reports.md.
+The name of a case is that of the report. What is right is said in compat/bug-reports.md.
 """
 
 import os

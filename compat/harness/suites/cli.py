@@ -24,7 +24,7 @@ QUICK = re.compile(r"topic-(?!list)|config-topic|console-|offsets-|consumer-grou
 
 class Cli(Suite):
     name = "cli"
-    about = "the command-line tools of Apache Kafka 4.4.0, their output compared"
+    about = "the command-line tools of Apache Kafka 4.4.0, comparing their output"
     settings = PROFILE
     quick = True
 

@@ -9,7 +9,7 @@ from ..suite import Suite
 
 class Clients(Suite):
     name = "clients"
-    about = "eleven clients of today: records of every shape in every codec, before and after kill -9"
+    about = "ten current clients: all record shapes and codecs, before and after kill -9"
     quick = True
 
     def prepare(self, lab):

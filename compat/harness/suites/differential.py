@@ -16,7 +16,7 @@ REQUESTS = 20_000
 
 class Differential(Suite):
     name = "differential"
-    about = "20,000 requests by a seed, plain and odd, every API and version, to it and to Apache Kafka 4.4.0: answers compared"
+    about = "20,000 generated requests, valid and invalid, for every API version, comparing responses with Kafka"
     settings = SETTINGS + OURS
 
     def prepare(self, lab):

@@ -13,7 +13,7 @@ from ..suite import Suite
 
 class Groups(Suite):
     name = "groups"
-    about = "pairs of clients in one group, static members: members and the broker are killed with -9"
+    about = "mixed-client groups and static members, while members and broker are killed"
     settings = SETTINGS
 
     def prepare(self, lab):

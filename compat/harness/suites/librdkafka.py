@@ -34,7 +34,7 @@ MULTIPLIER = 3
 
 class Librdkafka(Suite):
     name = "librdkafka"
-    about = "librdkafka 2.15.1, its broker test-runner in full mode"
+    about = "librdkafka 2.15.1's own broker tests, in full mode"
     settings = profile("group.consumer.heartbeat.interval.ms=500")
     protocol = "classic"
 
@@ -77,7 +77,7 @@ class Librdkafka(Suite):
 
 class LibrdkafkaConsumerProtocol(Librdkafka):
     name = "librdkafka-848"
-    about = "its consumer tests over the consumer protocol (KIP-848)"
+    about = "librdkafka's consumer tests with the consumer protocol (KIP-848)"
     protocol = "consumer"
 
     def run(self, lab):

@@ -32,7 +32,7 @@ class Confluent(Client):
 
 class ConfluentJavascript(Suite):
     name = "confluent-javascript"
-    about = f"Confluent's JavaScript client {VERSION}: records of every shape in every codec"
+    about = f"Confluent's JavaScript client {VERSION}: all record shapes and codecs"
 
     def prepare(self, lab):
         self.client = Confluent(lab)

@@ -1,4 +1,4 @@
-"""Public bug reports about other brokers, tried with librdkafka and with requests byte by byte: docs/bug-reports.md says what is right."""
+"""Public bug reports about other brokers, tried with librdkafka and with requests byte by byte: compat/bug-reports.md says what is right."""
 
 import json
 import subprocess
@@ -16,7 +16,7 @@ LIVES = 10
 
 class Reports(Suite):
     name = "reports"
-    about = "cases of public bug reports, with librdkafka 2.16 and raw requests"
+    about = "cases from public bug reports, with librdkafka 2.16 and raw requests"
     settings = PROFILE
     quick = True
 

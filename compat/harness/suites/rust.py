@@ -76,7 +76,7 @@ class RustRdkafka(CrateTests):
 
 class Rskafka(CrateTests):
     name = "rskafka"
-    about = "rskafka 0.6.0's own tests, with librdkafka beside it"
+    about = "rskafka 0.6.0's own tests, together with librdkafka"
     settings = profile("log.retention.check.interval.ms=3600000")
     """Its records are from 1970: a check of retention between writing and reading takes them."""
     crate, version = "rskafka", "0.6.0"

@@ -27,7 +27,7 @@ SECONDS, QUICK_SECONDS = 300, 30
 
 class Transactions(Suite):
     name = "transactions"
-    about = "transactions of seven clients; librdkafka, Java and Kafka Streams work exactly once while everything is killed with -9"
+    about = "transactions of seven clients; exactly-once processing with librdkafka, Java and Kafka Streams under kill -9"
     quick = True
 
     def prepare(self, lab):
