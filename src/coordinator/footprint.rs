@@ -1,25 +1,26 @@
-//! About how much memory a soft state takes: a sum that its parts change as they change, so that nobody walks over them.
+//! A running estimate of the memory used by soft state. Each part updates the total as it changes,
+//! so reading it needs no traversal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The sum over the parts of one state. Clones are the same sum.
+/// The total over all parts of one state. Clones share the total.
 #[derive(Clone, Debug, Default)]
 pub struct Footprint(Arc<AtomicUsize>);
 
 impl Footprint {
-    /// Bytes of all parts.
+    /// The total size of all parts.
     pub fn bytes(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// One more part, which has nothing yet.
+    /// Creates an empty part.
     pub(super) fn part(&self) -> FootprintPart {
         FootprintPart { sum: self.clone(), bytes: 0 }
     }
 }
 
-/// What one part adds to the sum, until it is dropped.
+/// One part's contribution to the total, subtracted on drop.
 #[derive(Debug)]
 pub(crate) struct FootprintPart {
     sum: Footprint,
@@ -33,12 +34,12 @@ impl FootprintPart {
 
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
-        // The one thread that has the state changes it.
+        // Only the task that owns the state writes the total.
         self.sum.0.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub(super) fn subtract(&mut self, bytes: usize) {
-        debug_assert!(bytes <= self.bytes, "{bytes} of {} bytes", self.bytes);
+        debug_assert!(bytes <= self.bytes, "cannot subtract {bytes} from {} bytes", self.bytes);
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         self.sum.0.fetch_sub(bytes, Ordering::Relaxed);

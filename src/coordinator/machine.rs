@@ -1,4 +1,5 @@
-//! What a state machine sees of the world: one turn for each command.
+//! The interface between the runtime and a coordinator's state machine. Each command, timer or
+//! metadata change executes in one [`Turn`].
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -12,85 +13,88 @@ use crate::types::{Marker, ProducerId, ProducerIdAndEpoch, Timestamp, Uuid};
 /// Kafka's default `max.message.bytes`. Coordinators accept every write up to this size.
 pub(super) const DEFAULT_MESSAGE_BYTES_MAX: usize = 1_048_588;
 
-/// At most what a record takes in a batch beside its key and value.
+/// An upper bound on the size of a record in a batch, excluding its key and value.
 pub(super) const RECORD_OVERHEAD_BYTES: usize = 20;
 
-/// The state machine of one shard. `self` is its soft state and its settings; what must survive is `Hard`.
+/// The state machine of one shard (Kafka's `CoordinatorShard`). `self` holds the soft state and
+/// settings; the persistent state is [`Self::Hard`].
 pub trait Machine: Debug + Send + Sized + 'static {
-    /// What callers ask for.
+    /// A request to the shard.
     type Command: Debug + Send + 'static;
-    /// What they are answered.
+    /// The response to a command.
     type Reply: Debug + Send + 'static;
-    /// What is written to the log.
+    /// A record of the shard's log.
     type Record: Debug + Send + 'static;
-    /// What the records add up to.
+    /// The hard state: the result of replaying the log.
     type Hard: Debug + Default + Send + 'static;
-    /// Names a timer: setting one that is set already moves it.
+    /// Identifies a timer. Setting a timer that is already set reschedules it.
     type Timer: Clone + Debug + Eq + Hash + Send + 'static;
-    /// What it has others do, who come back with a command.
+    /// An effect: work delegated to the broker, whose result returns as a command.
     type Errand: Debug + Send + 'static;
 
-    /// Carries out a command. The answer is given in this turn, or `token` is kept and answered in a later one.
+    /// Executes a command. It must respond to `token`, in this turn or a later one.
     fn decide(&mut self, turn: &mut Turn<'_, Self>, command: Self::Command, token: Token);
 
-    /// A timer has run out.
+    /// Handles an expired timer.
     fn expired(&mut self, turn: &mut Turn<'_, Self>, timer: Self::Timer);
 
-    /// What the log knows of producers, told once, before [`Machine::loaded`]: it refuses writes that contradict it.
+    /// Receives the log's producer state, once, before [`Machine::loaded`]. The log rejects writes
+    /// that contradict that state.
     fn restore_producers(&mut self, producers: &[LogProducer]) {
         let _ = producers;
     }
 
-    /// The hard state has just been read from the log: makes the soft state that belongs to it and sets its timers.
+    /// Called after the log was replayed: rebuilds the soft state and sets its timers.
     fn loaded(&mut self, turn: &mut Turn<'_, Self>);
 
-    /// Topics were created, deleted, grown or configured; `turn.image` is the newest.
+    /// Called when the metadata has changed. `turn.image` is the new image.
     fn image_changed(&mut self, turn: &mut Turn<'_, Self>);
 
-    /// Gives an entry of the log its meaning: the only way in which hard state changes, live and when it is read back.
+    /// Applies a log entry. This is the only way in which hard state changes, both live and during
+    /// replay.
     fn apply(hard: &mut Self::Hard, entry: &Entry<Self::Record>);
 
-    /// Key and value of a record.
+    /// Serializes a record.
     fn encode(record: &Self::Record) -> KeyValue;
 
-    /// The reverse; `None` for a kind of record that this version does not know, which is left alone.
+    /// Deserializes a record. Returns `None` for an unknown record type, which is skipped.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self::Record>, InvalidRecord>;
 
-    /// About how many bytes of memory hard and soft state take. Asked after every turn: counted as they change, never by a
-    /// walk over them.
+    /// The estimated memory used by the hard and soft state. Called after every turn, so it must be
+    /// maintained incrementally.
     fn state_bytes(&self, hard: &Self::Hard) -> usize;
 
-    /// True if the command would make the state larger: something new, or more than a little of what is known. Such commands
-    /// are refused while the byte budget has no room for coordinators. Asked only then.
+    /// True if the command would add state, or grow existing state substantially. Called only while
+    /// the coordinator memory pool is full, and such commands are then rejected.
     fn grows(&self, hard: &Self::Hard, command: &Self::Command) -> bool;
 
-    /// True if deciding the command may compute for long. Its turn then runs on the blocking pool.
+    /// True if the command may need a lot of CPU time. Its turn then runs on the blocking pool.
     fn is_slow(&self, hard: &Self::Hard, command: &Self::Command, now: Now) -> bool {
         let _ = (hard, command, now);
         false
     }
 
-    /// True if a crash may separate this record from those that its turn wrote before it.
+    /// True if this record need not be atomic with the earlier records of its turn.
     fn may_start_batch(record: &Self::Record) -> bool {
         let _ = record;
         false
     }
 
-    /// Memory is nearly exhausted: expires some idle entries early and returns their number.
+    /// Expires some idle entries early because memory is nearly exhausted. Returns their number.
     fn evict_idle(&mut self, turn: &mut Turn<'_, Self>) -> usize {
         let _ = turn;
         0
     }
 }
 
-/// How large the writes and the reply of a client's request may be.
+/// Size limits for the records and the response of a client request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SizeLimits {
     /// `max.message.bytes` of the shard's topic.
     pub(super) message_bytes_max: usize,
     /// The largest single record: `max.message.bytes`, or more if the memory budget allows it.
     pub(super) record_bytes_max: usize,
-    /// The most memory that one reply may take.
+    /// The most memory that one response may use.
     pub(super) reply_bytes_max: usize,
 }
 
@@ -102,40 +106,39 @@ impl SizeLimits {
     };
 }
 
-/// A caller that waits for an answer.
+/// Identifies a caller that awaits a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// The time of a turn.
+/// The time at which a turn runs.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
-    /// For what is written down.
+    /// For timestamps in records.
     pub wall: Timestamp,
-    /// For time-outs.
+    /// For timeouts.
     pub monotonic: Duration,
 }
 
-/// What a shard's log knows of a producer.
+/// The state of one producer in a shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogProducer {
-    /// The producer; records and markers of a smaller epoch are refused.
+    /// The log rejects records and markers with a lower epoch.
     pub producer: ProducerIdAndEpoch,
-    /// Leader epoch of the coordinator that wrote the last marker; −1 before the first.
+    /// The coordinator epoch of the last marker; -1 before the first one.
     pub coordinator_epoch: i32,
-    /// True while a transaction of its is open.
+    /// True while the producer has an open transaction.
     pub in_transaction: bool,
 }
 
-/// What a record looks like in the log.
+/// A serialized record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
-    /// The key.
     pub key: Vec<u8>,
     /// The value; `None` is a tombstone.
     pub value: Option<Vec<u8>>,
 }
 
-/// The bytes of a record are not what its type and version promise.
+/// A record does not match the schema of its type and version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidRecord(pub String);
@@ -143,40 +146,33 @@ pub struct InvalidRecord(pub String);
 /// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry<R> {
-    /// A record outside any transaction.
+    /// A non-transactional record.
     Record(R),
-    /// A record of a transaction that is open.
+    /// A record of an open transaction.
     Pending {
-        /// Whose transaction.
         producer: ProducerId,
-        /// Counts once the transaction is committed.
+        /// Takes effect when the transaction commits.
         record: R,
     },
-    /// The end of a transaction.
-    Ended {
-        /// Whose transaction.
-        producer: ProducerId,
-        /// How it ended.
-        outcome: Outcome,
-    },
+    /// A transaction marker.
+    Ended { producer: ProducerId, outcome: Outcome },
 }
 
-/// What goes into the log; applied already.
+/// An entry that has been applied and must be appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write<R> {
-    /// A record outside any transaction.
+    /// A non-transactional record.
     Record(R),
-    /// A record of a transaction of this producer.
+    /// A record of this producer's open transaction.
     Pending(ProducerIdAndEpoch, R),
-    /// The end of a transaction.
+    /// A transaction marker.
     Marker(Marker),
 }
 
-/// Everything that one command may do.
+/// One atomic step of a state machine, through which it reads state and produces all its output.
 pub struct Turn<'a, M: Machine> {
-    /// The time.
     pub now: Now,
-    /// The newest metadata.
+    /// The current metadata image.
     pub image: &'a Image,
     ids: &'a dyn Fn() -> Uuid,
     limits: &'a dyn Fn() -> SizeLimits,
@@ -186,14 +182,14 @@ pub struct Turn<'a, M: Machine> {
     timers: &'a mut Timers<M::Timer>,
 }
 
-/// What the turns of a burst have left to be done.
+/// The output of the turns of one burst.
 #[derive(Debug)]
 pub struct Effects<M: Machine> {
-    /// To be appended in this order.
+    /// Entries to append, in order.
     pub writes: Vec<Write<M::Record>>,
-    /// To be answered once what was written is as safe as it must be.
+    /// Responses to send once the writes are durable.
     pub replies: Vec<(Token, M::Reply)>,
-    /// To be done by others, in this order, once what was written is as safe as answers need it.
+    /// Effects to emit, in order, once the writes are durable.
     pub errands: Vec<M::Errand>,
 }
 
@@ -203,31 +199,28 @@ impl<M: Machine> Default for Effects<M> {
     }
 }
 
-/// The parts of a shard that a turn works on.
+/// The parts of a shard from which a [`Turn`] is built.
 pub struct TurnParts<'a, M: Machine> {
-    /// The time.
     pub now: Now,
-    /// The newest metadata.
+    /// The current metadata image.
     pub image: &'a Image,
-    /// Makes random ids.
+    /// Generates random ids.
     pub ids: &'a dyn Fn() -> Uuid,
-    /// The hard state.
     pub hard: &'a mut M::Hard,
-    /// Where effects go.
+    /// Collects the turn's output.
     pub effects: &'a mut Effects<M>,
-    /// The timers of the shard.
     pub timers: &'a mut Timers<M::Timer>,
 }
 
 impl<'a, M: Machine> Turn<'a, M> {
-    /// A turn on a shard.
+    /// Creates a turn with default size limits and unlimited memory.
     pub fn new(parts: TurnParts<'a, M>) -> Self {
         let TurnParts { now, image, ids, hard, effects, timers } = parts;
         let (limits, admit_growth) = (&|| SizeLimits::DEFAULT, &|| true);
         Self { now, image, ids, limits, admit_growth, hard, effects, timers }
     }
 
-    /// The same turn with the limits of a real log and of the memory pool.
+    /// Applies the limits of the shard's log and of the memory pool.
     pub(super) fn with_limits(
         self,
         limits: &'a dyn Fn() -> SizeLimits,
@@ -236,12 +229,13 @@ impl<'a, M: Machine> Turn<'a, M> {
         Self { limits, admit_growth, ..self }
     }
 
-    /// For growth that [`Machine::grows`] cannot tell from the command. A refusal is counted and logged.
+    /// True if the state may grow, for growth that [`Machine::grows`] cannot predict from the
+    /// command. A rejection is counted and logged.
     pub(super) fn admit_growth(&self) -> bool {
         (self.admit_growth)()
     }
 
-    /// The limit that `bytes` exceed, if any. Small sizes cost no look-up of settings.
+    /// Returns the limit if `bytes` exceeds it. Small sizes skip the config lookup.
     pub(super) fn exceeded_limit(
         &self,
         bytes: usize,
@@ -251,17 +245,18 @@ impl<'a, M: Machine> Turn<'a, M> {
         limit.filter(|limit| bytes > *limit)
     }
 
-    /// The hard state, to pack or unpack parts of it. Its meaning changes only through records.
+    /// Mutable access to the hard state, only to pack or unpack it. Its meaning must change only
+    /// through records.
     pub(super) fn representation(&mut self) -> &mut M::Hard {
         self.hard
     }
 
-    /// The hard state, records of this turn included.
+    /// The hard state, including the records of this turn.
     pub fn hard(&self) -> &M::Hard {
         self.hard
     }
 
-    /// Writes a record: applies it and has it appended.
+    /// Applies a record and queues it for appending.
     pub fn write(&mut self, record: M::Record) {
         let entry = Entry::Record(record);
         M::apply(self.hard, &entry);
@@ -270,7 +265,7 @@ impl<'a, M: Machine> Turn<'a, M> {
         }
     }
 
-    /// Writes a record that counts once the transaction of `producer` is committed.
+    /// Writes a record that takes effect when the transaction of `producer` commits.
     pub fn write_pending(&mut self, producer: ProducerIdAndEpoch, record: M::Record) {
         let entry = Entry::Pending { producer: producer.id, record };
         M::apply(self.hard, &entry);
@@ -279,24 +274,24 @@ impl<'a, M: Machine> Turn<'a, M> {
         }
     }
 
-    /// Ends a transaction in this shard.
+    /// Writes a transaction marker.
     pub fn write_marker(&mut self, marker: Marker) {
         let ended = Entry::Ended { producer: marker.producer.id, outcome: marker.outcome };
         M::apply(self.hard, &ended);
         self.effects.writes.push(Write::Marker(marker));
     }
 
-    /// Has others do something once everything written so far is as safe as answers need it.
+    /// Emits an effect once everything written so far is durable.
     pub fn send_out(&mut self, errand: M::Errand) {
         self.effects.errands.push(errand);
     }
 
-    /// Answers a caller, once.
+    /// Responds to a caller. Must be called once per token.
     pub fn answer(&mut self, token: Token, reply: M::Reply) {
         self.effects.replies.push((token, reply));
     }
 
-    /// Sets or moves a timer to run out in `delay_ms` milliseconds; negative counts as 0.
+    /// Sets or reschedules a timer to expire in `delay_ms`. A negative delay counts as 0.
     pub fn set_timer(&mut self, timer: M::Timer, delay_ms: i64) {
         let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         self.timers.set(timer, self.now.monotonic.saturating_add(delay));
@@ -307,12 +302,12 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.timers.is_set(timer)
     }
 
-    /// Forgets a timer; nothing happens if it is not set.
+    /// Cancels a timer if it is set.
     pub fn cancel_timer(&mut self, timer: &M::Timer) {
         self.timers.cancel(timer);
     }
 
-    /// A random id that no one else has.
+    /// Generates a random UUID.
     pub fn new_id(&self) -> Uuid {
         (self.ids)()
     }

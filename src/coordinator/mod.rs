@@ -1,12 +1,24 @@
-//! Coordinators: pure state machines of groups and transactions, and the runtime that gives each shard of them a log, a mailbox and timers.
+//! The group and transaction coordinators: deterministic state machines, and the runtime that gives
+//! each shard a log, a mailbox and timers.
 //!
-//! A shard is one partition of an internal topic. Its hard state is what the records of that partition add up to; whatever
-//! else it needs (who waits for whom, deadlines) is soft and lost with the process. A command is decided in one [`Turn`](machine::Turn):
-//! it writes records, which change the hard state at once and through the same function that reads them back after a
-//! restart, answers callers, sets timers. The runtime appends the records of a burst of commands as one batch and lets the
-//! answers go when the log has it as safely as its durability asks. If the append fails, the shard is read again from its log.
+//! A shard is one partition of an internal topic. Its hard state is the result of replaying that
+//! partition's records. Everything else, such as pending requests and deadlines, is soft state and
+//! is lost on restart. A command executes in one [`Turn`](machine::Turn), in which it writes
+//! records, responds to callers and sets timers. A record changes the hard state immediately,
+//! through the same function that replays it after a restart. The runtime appends the records of a
+//! burst of commands together and releases the responses once the records are durable. If the
+//! append fails, the shard is reloaded from its log.
 //!
-//! The state machines know no clock, no task, no lock and no file; `machine` is all they see of the world.
+//! The state machines use no clock, task, lock or file; `machine` is their only interface.
+//!
+//! The group coordinator is layered, and each layer imports only those below it:
+//!
+//! ```text
+//! groups                dispatches commands, timers and records
+//! migration, offsets    upgrade and downgrade; commit, fetch, deletion and expiration of offsets
+//! classic, consumer     the rules of one group protocol each
+//! group_state           the data model, commands, settings and timers of a shard
+//! ```
 
 mod classic;
 mod compat;

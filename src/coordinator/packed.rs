@@ -1,9 +1,10 @@
-//! A map from names to short byte strings with about six bytes of overhead per entry. Coordinators
-//! keep idle state in it: empty groups, the offsets of small groups, idle transactional ids.
+//! A map from strings to short byte strings, with about six bytes of overhead per entry.
+//! Coordinators store idle state in it: empty groups, the offsets of small groups, and idle
+//! transactional ids.
 //!
-//! Entries are stored back to back in pages of about [`PAGE_BYTES`], each of which covers a range of
-//! hash values. A write copies one page, so there is no rehashing pause and no spare capacity. The
-//! format exists only in memory.
+//! Entries are stored back to back in pages of about [`PAGE_BYTES`], each of which covers a range
+//! of hash values. A write copies one page, so there is no rehashing pause and no spare capacity.
+//! The format exists only in memory.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,13 +13,13 @@ use std::ops::{Bound, Range};
 /// A larger page is split, unless it has only one entry.
 const PAGE_BYTES: usize = 1024;
 
-/// The tree and the allocator add one byte for so many bytes of entries.
+/// The tree and the allocator add one byte of overhead per this many bytes of entries.
 const BYTES_PER_OVERHEAD_BYTE: usize = 12;
 
-/// Byte strings by name.
+/// A compact map from strings to byte strings.
 #[derive(Debug, Default)]
 pub(crate) struct PackedMap {
-    /// By the lowest hash that each page covers. The first page, if there is any, has the key 0.
+    /// Keyed by the lowest hash that each page covers. The first page, if any, has key 0.
     pages: BTreeMap<u64, Box<[u8]>>,
     hasher: RandomState,
     entry_bytes: usize,
@@ -92,7 +93,7 @@ impl PackedMap {
         found
     }
 
-    /// About how much memory the map takes. Depends only on its entries.
+    /// The estimated memory used by the map. It depends only on the entries.
     pub(super) fn footprint_bytes(&self) -> usize {
         self.entry_bytes + self.entry_bytes / BYTES_PER_OVERHEAD_BYTE
     }
@@ -135,7 +136,7 @@ impl PackedMap {
         (hashes.len() > 1).then(|| hashes[hashes.len() / 2])
     }
 
-    /// Joins a page to the one before it if either is empty or both are small.
+    /// Merges a page into the previous one if either is empty or both are small.
     fn merge_with_previous(&mut self, start: u64) {
         let Some((&previous, low)) = self.pages.range(..start).next_back() else { return };
         let high = &self.pages[&start];
@@ -150,7 +151,7 @@ impl PackedMap {
 struct Entry<'a> {
     name: &'a [u8],
     value: &'a [u8],
-    /// Where it is in its page.
+    /// The byte range of the entry in its page.
     span: Range<usize>,
 }
 

@@ -1,11 +1,12 @@
-//! Regular expressions: those that members subscribe with, and those that transactions are listed by.
+//! Regular expressions for consumer subscriptions and ListTransactions filters.
 //!
 //! Kafka matches whole names with RE2/J 1.8, whose syntax differs from that of every Rust crate in
 //! ways that change which topics match. `parser` reads that syntax and emits a Thompson NFA
-//! (`program`), which `matcher` runs as a lazily built DFA. Length, program size and matching work
-//! are all bounded, and callers run on the blocking pool.
+//! (`program`), which `matcher` runs as a lazily built DFA. Pattern length, program size and
+//! matching work are all bounded, and callers run on the blocking pool.
 //!
-//! Deviations from RE2/J: the limits; Unicode classes and case folding follow current Unicode, not 6.0.
+//! Deviations from RE2/J: these limits, and Unicode classes and case folding follow current Unicode
+//! rather than 6.0.
 
 mod class;
 mod matcher;
@@ -22,15 +23,15 @@ use self::program::Program;
 use crate::metadata::{Image, Topic};
 use crate::types::TopicName;
 
-/// A pattern that whole names are matched with. Cheap to clone.
+/// A compiled regular expression that matches whole names. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Pattern(Arc<Program>);
 
 impl Pattern {
-    /// Compiles a pattern in the syntax of RE2/J.
+    /// Compiles a pattern in RE2/J syntax.
     ///
     /// # Errors
-    /// Why it is not one, on one line.
+    /// A one-line description of the syntax error.
     pub fn of_any_names(pattern: &str) -> Result<Self, String> {
         let program = parser::compile(pattern).map_err(|error| error.to_string())?;
         Ok(Self(Arc::new(program)))
@@ -47,7 +48,7 @@ impl Pattern {
         Matcher::new(&self.0, WorkBudget::for_patterns(1))
     }
 
-    /// Topics whose whole name matches, in order.
+    /// The sorted names of the topics that match.
     pub(super) fn topics(
         &self,
         topics: &HashMap<TopicName, Arc<Topic>>,
@@ -68,7 +69,8 @@ impl Pattern {
     }
 }
 
-/// Compiles a subscription's pattern and returns its topics in order, or why that is not possible.
+/// Compiles a subscribed regular expression and returns the sorted matching topics, or an error
+/// message.
 pub(super) fn topics_matching(
     pattern: &str,
     image: &Image,

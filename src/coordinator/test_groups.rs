@@ -1,4 +1,4 @@
-//! One shard of groups under a test's control: its image is made of topic names.
+//! A group coordinator shard for tests, with helpers that create and delete topics.
 
 mod log;
 
@@ -11,7 +11,7 @@ use super::test_shard::Stepped;
 use crate::metadata::{Image, PartitionState, Topic};
 use crate::types::{BrokerId, LeaderEpoch, TopicId, TopicName};
 
-/// A shard that a test steps through.
+/// A group coordinator shard under test.
 pub(super) type Stepper = Stepped<Groups, StepLog, GroupErrand>;
 
 impl Stepper {
@@ -20,7 +20,7 @@ impl Stepper {
         Self::begin(groups, Image::default())
     }
 
-    /// Creates a topic, or makes it larger.
+    /// Creates a topic or adds partitions to it.
     pub(super) fn topic(&mut self, name: &str, partitions: usize) -> TopicId {
         let name = TopicName::new(name).expect("a legal name");
         let known = self.image.topic(name.as_str()).map(|topic| topic.id);
@@ -36,7 +36,6 @@ impl Stepper {
         id
     }
 
-    /// Deletes a topic.
     pub(super) fn delete_topic(&mut self, name: &str) {
         let topic = Arc::make_mut(&mut self.image.topics).remove(name).expect("a known topic");
         Arc::make_mut(&mut self.image.topics_by_id).remove(&topic.id);
@@ -44,11 +43,12 @@ impl Stepper {
         self.turn(|groups, turn| groups.image_changed(turn));
     }
 
-    /// The process dies; another one reads the log. Whoever waited hears nothing.
+    /// Simulates a crash and reload. Pending requests get no response.
     pub(super) fn restart(&mut self) {
         let mut before = std::mem::take(&mut self.hard);
         self.read_log(self.fresh());
-        // What was counted change by change is what is there. Only which group is unpacked may differ.
+        // The incrementally maintained size must equal the replayed one. Only the choice of
+        // unpacked group may differ.
         for hard in [&mut before, &mut self.hard] {
             hard.pack_last_used();
             hard.offsets.pack_last_written();
@@ -58,25 +58,25 @@ impl Stepper {
         self.loaded();
     }
 
-    /// As [`Stepper::restart`], with another log.
+    /// Like [`Self::restart`], but with a different log.
     pub(super) fn restart_with(&mut self, log: Vec<KeyValue>) {
         self.log = StepLog::of(log);
         self.read_log(self.fresh());
         self.loaded();
     }
 
-    /// Groups that know nothing yet.
+    /// A new state machine with the same settings.
     fn fresh(&self) -> Groups {
         let Groups { settings, metrics, .. } = &self.machine;
         Groups::new(Arc::clone(settings), Arc::clone(metrics))
     }
 
-    /// What the shard counts as its memory.
+    /// The shard's estimated memory use.
     pub(super) fn state_bytes(&self) -> usize {
         self.machine.state_bytes(&self.hard)
     }
 
-    /// All that the shard knows and waits for, to be compared.
+    /// A dump of the shard's whole state, for comparison.
     pub(super) fn state(&self) -> String {
         let Groups { classic, consumer, consumer_topics, expiry, .. } = &self.machine;
         let soft = (classic, consumer, consumer_topics, expiry);

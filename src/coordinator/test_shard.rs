@@ -1,6 +1,6 @@
-//! One shard under a test's control: a manual clock, a log in memory, ids that count up.
+//! A shard that tests drive directly, with a manual clock, an in-memory log and sequential ids.
 //!
-//! `stepper` makes of it what tests of groups step through, `transactions::stepper` the same for transactions.
+//! `test_groups` specializes it for groups, and `transactions::test_coordinator` for transactions.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -12,19 +12,19 @@ use super::machine::{
 use crate::metadata::Image;
 use crate::types::{Timestamp, Uuid};
 
-/// Where a stepped shard writes, and what it is read from.
+/// The log of a test shard.
 pub(super) trait Log<M: Machine> {
-    /// Appends what a turn has written. Panics where a partition's log would refuse.
+    /// Appends a write. Panics if a real partition would reject it.
     fn append(&mut self, write: &Write<M::Record>);
 
-    /// Hands out every entry as a shard reads it.
+    /// Replays every entry.
     fn read(&self, each: impl FnMut(&Entry<M::Record>));
 
-    /// What it tells a shard of producers.
+    /// The log's producer state.
     fn producers(&self) -> Vec<LogProducer>;
 }
 
-/// A shard that a test steps through. Its log is an `L`, its errands are looked at as `E`s.
+/// A shard under test, with a log of type `L` and effects converted to `E`.
 pub(super) struct Stepped<M: Machine, L, E> {
     pub(super) machine: M,
     pub(super) hard: M::Hard,
@@ -32,7 +32,7 @@ pub(super) struct Stepped<M: Machine, L, E> {
     pub(super) now: Now,
     /// Everything written so far.
     pub(super) log: L,
-    /// Everything that was sent out and nobody has taken yet.
+    /// Emitted effects that the test has not taken yet.
     pub(super) errands: Vec<E>,
     pub(super) timers: Timers<M::Timer>,
     replies: HashMap<Token, M::Reply>,
@@ -41,7 +41,7 @@ pub(super) struct Stepped<M: Machine, L, E> {
 }
 
 impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
-    /// A shard with an empty log.
+    /// Creates a shard with an empty log.
     pub(super) fn begin(machine: M, image: Image) -> Self {
         let wall = Timestamp::new(1_700_000_000_000);
         let mut stepped = Self {
@@ -60,7 +60,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
         stepped
     }
 
-    /// Sends a command; its answer is there now or comes later.
+    /// Sends a command, whose response may be immediate or deferred.
     pub(super) fn send(&mut self, command: M::Command) -> Token {
         self.next_token += 1;
         let token = Token(self.next_token);
@@ -68,18 +68,18 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
         token
     }
 
-    /// Sends a command that is answered at once.
+    /// Sends a command that must respond immediately.
     pub(super) fn ask(&mut self, command: M::Command) -> M::Reply {
         let token = self.send(command);
-        self.take(token).expect("answered at once")
+        self.take(token).expect("an immediate response")
     }
 
-    /// The answer, if it has been given.
+    /// Takes the response, if it has been sent.
     pub(super) fn take(&mut self, token: Token) -> Option<M::Reply> {
         self.replies.remove(&token)
     }
 
-    /// Lets time pass; timers run out in order, each at its time.
+    /// Advances the clock, firing each timer at its deadline.
     pub(super) fn advance_ms(&mut self, step_ms: u64) {
         let end = self.now.monotonic + Duration::from_millis(step_ms);
         while let Some(due) = self.timers.next_due().filter(|due| *due <= end) {
@@ -91,8 +91,8 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
         self.move_clock(end);
     }
 
-    /// The process dies; the machine of another one, which is new, reads the log. Whoever waited hears nothing, errands are
-    /// lost. To be followed by [`Stepped::loaded`].
+    /// Simulates a crash: replays the log into a new `machine`. Pending responses and effects are
+    /// lost. The caller must then call [`Self::loaded`].
     pub(super) fn read_log(&mut self, machine: M) {
         self.machine = machine;
         self.hard = M::Hard::default();
@@ -103,12 +103,12 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
         self.machine.restore_producers(&self.log.producers());
     }
 
-    /// The log has been read.
+    /// Runs [`Machine::loaded`].
     pub(super) fn loaded(&mut self) {
         self.turn(|machine, turn| machine.loaded(turn));
     }
 
-    /// Does something in a turn of its own.
+    /// Runs `step` in a turn of its own.
     pub(super) fn turn<T>(&mut self, step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T) -> T {
         let mut effects = Effects::default();
         let next_id = &self.next_id;
@@ -126,17 +126,17 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
         self.errands.extend(effects.errands.into_iter().map(E::from));
         for (token, reply) in effects.replies {
             let known = self.replies.insert(token, reply);
-            assert!(known.is_none(), "answered twice: {token:?}");
+            assert!(known.is_none(), "responded twice: {token:?}");
         }
         outcome
     }
 
-    /// Random ids count up from here.
+    /// Sets the next "random" id; later ones count up from it.
     pub(super) fn set_next_id(&mut self, id: u128) {
         self.next_id.set(id);
     }
 
-    /// A random id.
+    /// The next sequential id.
     pub(super) fn new_uuid(&self) -> Uuid {
         next_uuid(&self.next_id)
     }

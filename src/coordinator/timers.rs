@@ -1,17 +1,17 @@
-//! Deadlines of a shard on the monotonic clock.
+//! The timers of a shard, on the monotonic clock.
 //!
-//! Heartbeats move a deadline far more often than one runs out: moving one later only changes the map, and the heap learns of
-//! it when the earlier deadline comes.
+//! Heartbeats postpone a deadline far more often than one expires. Postponing therefore updates
+//! only the map; the heap entry is rescheduled when its old deadline is reached.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, HashMap};
 use std::hash::Hash;
 use std::time::Duration;
 
-/// Entries of the heap beyond twice the number of timers that are left there before they are swept out.
+/// The heap is purged of stale entries when it exceeds twice the number of timers by this much.
 const STALE_MAX: usize = 64;
 
-/// Timers by name.
+/// A set of timers, each identified by a key.
 #[derive(Debug)]
 pub struct Timers<K> {
     deadlines: HashMap<K, Deadline>,
@@ -22,7 +22,7 @@ pub struct Timers<K> {
 #[derive(Clone, Copy, Debug)]
 struct Deadline {
     due: Duration,
-    /// The entry of the heap that stands for it, and when that one comes.
+    /// The sequence number and deadline of the heap entry that represents this timer.
     number: u64,
     scheduled: Duration,
 }
@@ -35,12 +35,12 @@ struct Scheduled<K> {
 }
 
 impl<K: Clone + Eq + Hash> Timers<K> {
-    /// No timers.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self { deadlines: HashMap::new(), heap: BinaryHeap::new(), next_number: 0 }
     }
 
-    /// Sets or moves a timer.
+    /// Sets or reschedules a timer.
     pub fn set(&mut self, timer: K, due: Duration) {
         match self.deadlines.get_mut(&timer) {
             Some(known) if known.scheduled <= due => known.due = due,
@@ -48,22 +48,23 @@ impl<K: Clone + Eq + Hash> Timers<K> {
         }
     }
 
-    /// Forgets a timer.
+    /// Cancels a timer if it is set.
     pub fn cancel(&mut self, timer: &K) {
         self.deadlines.remove(timer);
     }
 
-    /// True if it is set and has not been taken.
+    /// True if the timer is set and has not been taken by [`Self::take_due`].
     pub fn is_set(&self, timer: &K) -> bool {
         self.deadlines.contains_key(timer)
     }
 
-    /// When to look next: never later than the first deadline, sometimes earlier.
+    /// When to call [`Self::take_due`] next: never after the earliest deadline, but possibly before
+    /// it.
     pub fn next_due(&self) -> Option<Duration> {
         self.heap.peek().map(|scheduled| scheduled.0.due)
     }
 
-    /// Takes one timer that has run out at `now`.
+    /// Removes and returns one timer that has expired at `now`.
     pub fn take_due(&mut self, now: Duration) -> Option<K> {
         while self.heap.peek().is_some_and(|scheduled| scheduled.0.due <= now) {
             let Scheduled { number, timer, .. } = self.heap.pop()?.0;
@@ -115,7 +116,7 @@ impl<K> PartialOrd for Scheduled<K> {
 }
 
 impl<K> Ord for Scheduled<K> {
-    /// By time, and in the order of setting where that is the same.
+    /// Orders by deadline, then by the order of scheduling.
     fn cmp(&self, other: &Self) -> Ordering {
         (self.due, self.number).cmp(&(other.due, other.number))
     }

@@ -1,4 +1,4 @@
-//! One group in one turn: what every part of the protocol does to it.
+//! The context in which requests and timers operate on one classic group.
 
 use kafka_protocol::ResponseError;
 
@@ -9,7 +9,7 @@ use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupSettings, GroupTimer, GroupTurn};
 use crate::observe::Metrics;
 
-/// A group, the turn that changes it, and the settings that it goes by.
+/// A classic group together with the current turn, the settings and the metrics.
 pub(super) struct GroupStep<'s, 't> {
     pub(super) group: &'s mut ClassicGroup,
     pub(super) turn: &'s mut GroupTurn<'t>,
@@ -18,7 +18,7 @@ pub(super) struct GroupStep<'s, 't> {
 }
 
 impl GroupStep<'_, '_> {
-    /// Writes the group down as it stands.
+    /// Writes the record of the group's current state.
     pub(super) fn write(&mut self) {
         let record = persist::record(self.group);
         self.turn.write(record);
@@ -28,14 +28,14 @@ impl GroupStep<'_, '_> {
         self.group.enter(state, self.turn.now.wall);
     }
 
-    /// The member was heard of: its session begins again.
+    /// Restarts the member's session timeout.
     pub(super) fn touch(&mut self, id: &MemberId) {
         let Some(member) = self.group.member(id.as_str()) else { return };
         let delay_ms = member.session_timeout_ms;
         self.set_timer(ClassicTimer::Session(id.clone()), delay_ms);
     }
 
-    /// Takes a member out, or one that is pending; whoever waits in its name is told that nobody knows it.
+    /// Removes a member or pending member. Its awaited request fails with `UNKNOWN_MEMBER_ID`.
     pub(super) fn remove(&mut self, id: &MemberId) {
         self.end_wait(id, ResponseError::UnknownMemberId);
         self.group.remove(id);
@@ -43,13 +43,13 @@ impl GroupStep<'_, '_> {
         self.cancel_timer(ClassicTimer::Pending(id.clone()));
     }
 
-    /// Answers what a member waits for with an error.
+    /// Fails the JoinGroup or SyncGroup request that a member awaits, if any.
     pub(super) fn end_wait(&mut self, id: &MemberId, error: ResponseError) {
         let waiting = self.group.set_waiting(id, Waiting::No);
         self.refuse(id, waiting, error);
     }
 
-    /// Answers everyone who waits for anything with an error.
+    /// Fails all awaited JoinGroup and SyncGroup requests.
     pub(super) fn end_all_waits(&mut self, error: ResponseError) {
         for (id, waiting) in self.group.take_waiting(Waiting::is_for_anything) {
             self.refuse(&id, waiting, error);

@@ -1,4 +1,4 @@
-//! Groups that change their protocol with members in them (KIP-848, `group.consumer.migration.policy`).
+//! Removes and creates classic groups on behalf of `migration`.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::coordinator::group_state::classic::member::Member;
 use crate::coordinator::group_state::{GroupTurn, Groups};
 use crate::coordinator::{GroupId, MemberId};
 
-/// Ends a group of this kind so that one of the new protocol can take its place: whoever waits for a join or an assignment is
-/// told that there is a rebalance, timers end, the tombstone is written. What is returned has the members still: id, instance,
-/// client, time-outs, protocols in order of preference, assignment. `None` if there is no such group.
+/// Removes a classic group so that a consumer group can replace it. Pending JoinGroup and SyncGroup
+/// requests fail with `REBALANCE_IN_PROGRESS`, timers are cancelled and the tombstone is written.
+/// Returns the group with its members intact, or `None` if it does not exist.
 pub(in crate::coordinator) fn end(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -27,8 +27,9 @@ pub(in crate::coordinator) fn end(
     shard.classic.remove(group)
 }
 
-/// Puts a group of this kind in the place of one of the new protocol, whose tombstones have been written: `Stable` in
-/// generation `generation`, all members consumers with the assignment that they have, sessions begun. Its record is written.
+/// Creates a classic group in place of a consumer group whose tombstones have been written. The
+/// group is `Stable` in `generation`, members keep their assignments, their sessions start, and the
+/// group's record is written.
 pub(in crate::coordinator) fn begin(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -55,7 +56,7 @@ pub(in crate::coordinator) fn begin(
     }
 }
 
-/// Has the members of a stable group join again, as after [`begin`] when a member has left.
+/// Triggers a rebalance, for example after a downgrade in which a member left.
 pub(in crate::coordinator) fn rebalance(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -68,7 +69,6 @@ pub(in crate::coordinator) fn rebalance(
 }
 
 impl GroupStep<'_, '_> {
-    /// The group is gone from the records.
     pub(super) fn write_tombstone(&mut self) {
         let group = self.group.id.clone();
         self.turn

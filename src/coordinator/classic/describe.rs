@@ -1,4 +1,4 @@
-//! What DescribeGroups, ListGroups and metrics show of a group.
+//! DescribeGroups for classic groups.
 
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::protocol::StrBytes;
@@ -9,7 +9,8 @@ use crate::coordinator::group_state::classic::group::{ClassicGroup, State};
 use crate::coordinator::group_state::classic::member::Member;
 use crate::coordinator::{GroupId, MemberId};
 
-/// DescribeGroups for a group of this kind. What members subscribe to is shown only while the group is stable.
+/// Describes a classic group. Subscriptions and the protocol are included only while it is
+/// `Stable`.
 pub(in crate::coordinator) fn describe(shard: &Groups, id: &GroupId) -> DescribedGroup {
     let named = DescribedGroup::default().with_group_id(text(id.as_str()).into());
     let Some(group) = shard.classic.get(id) else {

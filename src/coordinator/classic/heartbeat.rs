@@ -1,4 +1,4 @@
-//! Heartbeat 0 to 4, and what happens to members without (Kafka's `classicGroupHeartbeat`).
+//! Heartbeat v0 to v4 (Kafka's `classicGroupHeartbeat`), and session expiration.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::HeartbeatRequest;
@@ -8,7 +8,7 @@ use crate::coordinator::MemberId;
 use crate::coordinator::group_state::classic::group::State;
 
 impl GroupStep<'_, '_> {
-    /// Heartbeat in a group that exists: keeps the session alive, and tells the member to join again.
+    /// Renews the member's session. Fails with `REBALANCE_IN_PROGRESS` if the member must rejoin.
     pub(super) fn heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ResponseError> {
         let instance = request.group_instance_id.as_deref();
         let id = self.group.check_member(&request.member_id, instance)?;
@@ -23,18 +23,18 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// A member was not heard of for its session time-out.
+    /// Removes a member whose session timeout has expired.
     pub(super) fn session_expired(&mut self, id: &MemberId) {
         let Some(member) = self.group.member(id.as_str()) else { return };
         if member.is_excused() {
-            // Its session begins when it is answered.
+            // Its session restarts when the awaited response is sent.
             return;
         }
         self.remove(id);
-        self.after_removal("a member was not heard of");
+        self.after_removal("member session timed out");
     }
 
-    /// A member that was given an id did not join with it.
+    /// Removes a pending member that did not join within its session timeout.
     pub(super) fn pending_expired(&mut self, id: &MemberId) {
         self.group.remove_pending(id);
         if self.group.state == State::PreparingRebalance && self.group.all_have_joined() {

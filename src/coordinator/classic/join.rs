@@ -1,4 +1,5 @@
-//! JoinGroup 0 to 9 (Kafka's `classicGroupJoin`; KIP-345 static members, KIP-394 ids before joining, KIP-800 reasons).
+//! JoinGroup v0 to v9 (Kafka's `classicGroupJoin`; KIP-345 static membership, KIP-394 required
+//! member id, KIP-800 reason).
 
 use std::sync::Arc;
 
@@ -14,19 +15,20 @@ use crate::coordinator::group_state::{Call, ClassicTimer, Client, GroupReply};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{InstanceId, MemberId};
 
-/// Since this version a new dynamic member is first given an id, and joins with it (KIP-394).
+/// From this version on, a new dynamic member first receives a member id and then joins with it
+/// (KIP-394).
 const KNOWN_ID_SINCE: i16 = 4;
 
-/// How long a new member is waited for that does not learn of the end of the join phase. Clients that lose their
-/// connection retry, each time as another new member.
+/// The longest that a new member stays in the join phase. This bounds the members left behind by
+/// clients that lose their connection and retry as a new member each time.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1_000;
 
-/// A JoinGroup, copied out of its frame.
+/// A JoinGroup request, copied out of its frame.
 pub(super) struct Joining {
     pub(super) token: Token,
     pub(super) version: i16,
     pub(super) client: Client,
-    /// Empty for an unknown member.
+    /// Empty if the member has no id yet.
     pub(super) member_id: MemberId,
     pub(super) instance: Option<InstanceId>,
     pub(super) protocol_type: Arc<str>,
@@ -48,7 +50,7 @@ impl Joining {
             instance: request.group_instance_id.as_deref().map(InstanceId::new),
             protocol_type: Arc::from(request.protocol_type.as_str()),
             protocols: Protocols::copied(&request.protocols),
-            // Version 0 has one time-out for both.
+            // Version 0 has no separate rebalance timeout.
             rebalance_timeout_ms: match call.version {
                 0 => session_timeout_ms,
                 _ => request.rebalance_timeout_ms,
@@ -77,11 +79,11 @@ impl Joining {
 }
 
 impl GroupStep<'_, '_> {
-    /// JoinGroup in a group that exists.
+    /// Handles JoinGroup for an existing group.
     pub(super) fn join(&mut self, joining: Joining) {
         let refused = if joining.is_unknown() { "" } else { joining.member_id.as_str() };
         if !self.has_room_for(&joining.member_id) {
-            // Also a member that was in it: the group has become too large for its limit.
+            // This also evicts an existing member if the group exceeds `group.max.size`.
             self.remove(&joining.member_id);
             let error = ResponseError::GroupMaxSizeReached;
             self.turn.answer(joining.token, responses::join_refused("", error));
@@ -98,7 +100,7 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// A member without an id: a new one, or a static one that has been started again.
+    /// Joins a member without an id: a new member or a restarted static member.
     fn join_unknown(&mut self, joining: Joining) {
         let prefix = joining.instance.as_ref().map_or(&*joining.client.id, InstanceId::as_str);
         let id = self.new_member_id(prefix);
@@ -121,10 +123,11 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// A member that comes back with the id that it was given.
+    /// Joins a pending member with the id that it received.
     fn join_pending(&mut self, joining: Joining) {
         if joining.instance.is_some() {
-            // Static members are never pending, so no client does this. Kafka's answer too.
+            // Static members are never pending, so no valid client sends this. Kafka returns the
+            // same error.
             let error = ResponseError::UnknownServerError;
             self.turn.answer(joining.token, responses::join_refused("", error));
             return;
@@ -133,7 +136,7 @@ impl GroupStep<'_, '_> {
         self.add_member(joining, id);
     }
 
-    /// A member that was in the last generation, or says so.
+    /// Joins a member that claims to be in the group already.
     fn join_known(&mut self, joining: Joining) {
         let id = joining.member_id.clone();
         let instance = joining.instance.as_ref().map(InstanceId::as_str);
@@ -145,9 +148,10 @@ impl GroupStep<'_, '_> {
         let member = self.group.member(id.as_str());
         let is_unchanged = member.is_some_and(|member| member.protocols == joining.protocols);
         match self.group.state {
-            // It may not have got the answer of this generation.
+            // The member may have missed the response for this generation.
             State::CompletingRebalance if is_unchanged => self.repeat_answer(joining.token, &id),
-            // A leader joins again to assign anew, for instance when a topic has grown.
+            // A leader rejoins to trigger a new assignment, for example after partitions were
+            // added.
             State::Stable if is_unchanged && !is_leader => self.repeat_answer(joining.token, &id),
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
                 self.update_member(&id, &joining);
@@ -160,7 +164,7 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// Adds a new member, and has everybody join again.
+    /// Adds a new member and starts a rebalance.
     fn add_member(&mut self, joining: Joining, id: MemberId) {
         if let Some(wait) = &mut self.group.first_wait {
             wait.has_new_member = true;
@@ -171,14 +175,14 @@ impl GroupStep<'_, '_> {
         self.rebalance(&joining.reason);
     }
 
-    /// Takes over what a member now says, and notes that it waits.
+    /// Updates a member from its request and marks it as awaiting the JoinGroup response.
     pub(super) fn update_member(&mut self, id: &MemberId, joining: &Joining) {
         self.group.set_protocols(id, joining.protocols.clone());
         if let Some(member) = self.group.member_mut(id.as_str()) {
             member.rebalance_timeout_ms = joining.rebalance_timeout_ms;
             member.session_timeout_ms = joining.session_timeout_ms;
         }
-        // An earlier request of the same member, whose connection is most likely gone.
+        // Fail an earlier request of the same member, whose connection is probably closed.
         let before = self.group.set_waiting(id, Waiting::Join(joining.token));
         self.refuse(id, before, ResponseError::RebalanceInProgress);
     }
@@ -191,7 +195,8 @@ impl GroupStep<'_, '_> {
         self.turn.answer(token, GroupReply::Join(answer));
     }
 
-    /// While members join, those that have joined count, so that the last of a group that is too large are left out.
+    /// During a rebalance only members that have rejoined count, so an oversized group sheds the
+    /// members that rejoin last.
     fn has_room_for(&self, id: &MemberId) -> bool {
         let size_max = self.settings.group_max_size;
         let member = self.group.member(id.as_str());

@@ -1,4 +1,5 @@
-//! LeaveGroup 0 to 5 (Kafka's `classicGroupLeave`; several members at once since version 3).
+//! LeaveGroup v0 to v5 (Kafka's `classicGroupLeave`). From v3 on, a request can remove several
+//! members.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -10,10 +11,10 @@ use super::responses;
 use crate::coordinator::group_state::classic::group::State;
 use crate::coordinator::group_state::{Call, GroupReply};
 
-/// Since this version there is an answer for each member.
+/// The first version with a list of members in the request and response.
 const MEMBERS_SINCE: i16 = 3;
 
-/// Who leaves: older versions name one.
+/// The members that the request removes. Versions before v3 name exactly one.
 pub(in crate::coordinator) fn leaving(call: &Call<LeaveGroupRequest>) -> Vec<MemberIdentity> {
     if call.version >= MEMBERS_SINCE {
         return call.request.members.clone();
@@ -21,7 +22,7 @@ pub(in crate::coordinator) fn leaving(call: &Call<LeaveGroupRequest>) -> Vec<Mem
     vec![MemberIdentity::default().with_member_id(call.request.member_id.clone())]
 }
 
-/// The answer, with the outcome for each of `members`.
+/// Builds the response with the result of `outcome` for each of `members`.
 pub(in crate::coordinator) fn left(
     version: i16,
     members: &[MemberIdentity],
@@ -43,7 +44,8 @@ pub(in crate::coordinator) fn left(
 }
 
 impl GroupStep<'_, '_> {
-    /// LeaveGroup in a group that exists: one rebalance however many leave.
+    /// Handles LeaveGroup for an existing group. It triggers one rebalance, however many members
+    /// leave.
     pub(super) fn leave(&mut self, version: i16, members: &[MemberIdentity]) -> GroupReply {
         let mut any_left = false;
         let answer = left(version, members, |member| {
@@ -54,7 +56,7 @@ impl GroupStep<'_, '_> {
         if any_left {
             match self.group.state {
                 State::CompletingRebalance | State::Stable => {
-                    self.prepare_rebalance("members have left");
+                    self.prepare_rebalance("members left the group");
                 }
                 State::PreparingRebalance => self.complete_join_if_all_have(),
                 State::Empty => {}
@@ -66,7 +68,7 @@ impl GroupStep<'_, '_> {
     fn leave_one(&mut self, member: &MemberIdentity) -> Result<(), ResponseError> {
         let instance = member.group_instance_id.as_deref();
         if member.member_id.is_empty() {
-            // An administrator takes out whoever goes by that name.
+            // An admin client removes a static member by its instance id alone.
             let known = instance.and_then(|instance| self.group.static_member(instance)).cloned();
             self.remove(&known.ok_or(ResponseError::UnknownMemberId)?);
             return Ok(());

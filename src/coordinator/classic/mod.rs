@@ -1,26 +1,34 @@
-//! Groups of the classic protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup (Kafka's `ClassicGroup`).
+//! The classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup (Kafka's
+//! `ClassicGroup`).
 //!
 //! ```text
-//!            join                 all have joined, or time is up           leader's SyncGroup
-//! Empty ─────────────> Preparing ─────────────────────────────> Completing ──────────────────> Stable
-//!   ^                  Rebalance <───────────────────────────── Rebalance                        │
-//!   │  nobody has joined │   ^    join with new protocols, member gone, SyncGroups missing         │
-//!   └────────────────────┘   └───────────────────────────────────────────────────────────────────┘
+//!           join              all joined, or timeout             leader's SyncGroup
+//! Empty ──────────> Preparing ──────────────────────> Completing ──────────────────> Stable
+//!   ^               Rebalance <────────────────────── Rebalance                        │
+//!   │ no member joined │   ^   protocols changed, member removed, SyncGroup timed out  │
+//!   └──────────────────┘   └───────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! A group lives in [`ClassicGroup`] (soft state). What is written of it is the last complete generation, see `persist`. An answer
-//! that depends on a record is given in the turn that writes it, so it leaves when the record is durable.
+//! A group's live state is a [`ClassicGroup`] (soft state). Only the last completed generation is
+//! persisted; see `persist`. A response that depends on a record is produced in the turn that
+//! writes the record, so it is sent once the record is durable.
 //!
-//! A heartbeat costs three look-ups and a timer that moves, and copies no text. Work that grows with the group is done once for each generation.
-//! A member costs about 1 KiB with its timers, ids of 43 bytes and a subscription of 11 included; longer ones cost their length,
-//! subscription and assignment once, client id and host twice (the second time in the record that the shard holds). A group
-//! costs another 2 KiB while it has members. `footprint` keeps the sum.
+//! A heartbeat costs three lookups and a timer update, and copies no string. Work proportional to
+//! the group size is done once per generation. A member uses about 1 KiB, including its timers, a
+//! 43-byte id and an 11-byte subscription. Longer values add their length: subscription and
+//! assignment once, client id and host twice (they are also in the group's record). A non-empty
+//! group uses another 2 KiB.
 //!
-//! Deviations from Kafka: with `group.initial.rebalance.delay.ms=0` the first join is answered in the turn that brings it, not
-//! after a timer of 0 ms. A group whose first JoinGroup is refused does not come into being. Requests that are given up for a
-//! newer one of the same member are answered (`REBALANCE_IN_PROGRESS`), and so are the SyncGroups of members that are taken out
-//! (`UNKNOWN_MEMBER_ID`); Kafka never answers these. Where Kafka's choice follows the order of a hash map, names decide: the first
-//! member by id leads when the leader is gone, the first protocol by name wins a tied vote. A protocol named twice counts once.
+//! Deviations from Kafka:
+//!
+//! - With `group.initial.rebalance.delay.ms=0` the first join completes in the same turn, not after
+//!   a 0 ms timer.
+//! - A group is not created if its first JoinGroup is rejected.
+//! - A request superseded by a newer one of the same member gets `REBALANCE_IN_PROGRESS`, and the
+//!   SyncGroup of a removed member gets `UNKNOWN_MEMBER_ID`. Kafka never responds to these.
+//! - Where Kafka depends on hash map order, sort order decides: the member with the lowest id
+//!   succeeds a removed leader, and the protocol with the lowest name wins a tied vote.
+//! - A protocol that a member lists twice counts once.
 
 mod context;
 mod convert;
@@ -57,7 +65,8 @@ use super::group_state::classic::group::ClassicGroup;
 use super::group_state::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
 use super::machine::Token;
 
-/// JoinGroup for a group that is not of the new protocol; the answer may come in a later turn.
+/// Handles JoinGroup for a group that is not a consumer group. The response may be sent in a later
+/// turn.
 pub(super) fn join(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -77,7 +86,7 @@ pub(super) fn join(
     }
 }
 
-/// SyncGroup; the answer may come in a later turn.
+/// Handles SyncGroup. The response may be sent in a later turn.
 pub(super) fn sync(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -90,7 +99,6 @@ pub(super) fn sync(
     }
 }
 
-/// Heartbeat.
 pub(super) fn heartbeat(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -102,7 +110,6 @@ pub(super) fn heartbeat(
     turn.answer(token, responses::heartbeat(outcome));
 }
 
-/// LeaveGroup.
 pub(super) fn leave(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -120,7 +127,7 @@ pub(super) fn leave(
     turn.answer(token, answer);
 }
 
-/// A timer of this kind of group has run out.
+/// Handles an expired timer of a classic group.
 pub(super) fn expired(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -148,7 +155,7 @@ fn join_check(shard: &Groups, request: &JoinGroupRequest) -> Result<(), Response
     Ok(())
 }
 
-/// A member without an id brings its group into being, which is written down at once.
+/// Creates the group when a member without an id joins, and writes its record immediately.
 fn create_if_first(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -167,8 +174,8 @@ fn create_if_first(
     Ok(())
 }
 
-/// Nobody is a member of a group that does not exist. One that has offsets only is an empty one, as in Kafka, which looks at what
-/// the member speaks first.
+/// Rejects a member that has an id in a group that does not exist. As in Kafka, a group with only
+/// offsets counts as an empty group, for which the protocols are validated first.
 fn no_such_group(turn: &mut GroupTurn<'_>, id: &GroupId, joining: &Joining) {
     let is_empty = turn.hard().offsets.has_group(id.as_str());
     let speaks = !joining.protocol_type.is_empty() && joining.protocols.names().next().is_some();
@@ -180,7 +187,7 @@ fn no_such_group(turn: &mut GroupTurn<'_>, id: &GroupId, joining: &Joining) {
     turn.answer(joining.token, responses::join_refused(joining.member_id.as_str(), error));
 }
 
-/// A group that a request of a member is for: nobody is a member of one that does not exist.
+/// Finds the group of a member's request. An unknown group is reported as `UNKNOWN_MEMBER_ID`.
 fn find_known<'s, 't>(
     shard: &'s mut Groups,
     turn: &'s mut GroupTurn<'t>,

@@ -1,4 +1,4 @@
-//! What a group means for its committed offsets: who may commit, and which may go.
+//! The offset rules of a classic group: who may commit, and which offsets may be deleted or expire.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
@@ -8,22 +8,23 @@ use crate::coordinator::group_state::{Call, GroupTurn, Groups};
 use crate::coordinator::{GroupId, MemberId};
 use crate::types::Timestamp;
 
-/// Since this version a commit in the name of a group that does not exist is answered by its own error.
+/// From this version on, a member's commit to an unknown group fails with `GROUP_ID_NOT_FOUND`.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
 
-/// From when on the retention of a group's offsets counts, but for topics that [`is_subscribed`].
+/// When the retention period of a group's offsets starts. Offsets of subscribed topics never
+/// expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::coordinator) enum OffsetExpiry {
-    /// From the commit of each.
+    /// At the commit timestamp of each offset.
     Committed,
-    /// From the time at which the last member left.
+    /// At the time when the group became empty.
     Since(Timestamp),
-    /// They do not expire.
+    /// The offsets do not expire.
     Never,
 }
 
-/// Whether an offset may be committed for a group of this kind, or one that does not exist; what is allowed also keeps
-/// the member's session alive.
+/// Validates an offset commit for a classic or unknown group. A valid commit also renews the
+/// member's session.
 pub(in crate::coordinator) fn check_commit(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -32,7 +33,7 @@ pub(in crate::coordinator) fn check_commit(
     let request = &call.request;
     let Some(mut step) = super::find(shard, turn, &request.group_id) else {
         return match request.generation_id_or_member_epoch {
-            // A consumer that only stores offsets.
+            // A consumer with manual assignment.
             ..0 => Ok(()),
             _ if call.version >= GROUP_ID_NOT_FOUND_SINCE => Err(ResponseError::GroupIdNotFound),
             _ => Err(ResponseError::IllegalGeneration),
@@ -44,14 +45,14 @@ pub(in crate::coordinator) fn check_commit(
     Ok(())
 }
 
-/// The member that may commit; `None` for who is no member and may.
+/// Returns the committing member, or `None` for a valid commit from a non-member.
 fn may_commit(
     group: &ClassicGroup,
     request: &OffsetCommitRequest,
 ) -> Result<Option<MemberId>, ResponseError> {
     let generation = request.generation_id_or_member_epoch;
     if generation < 0 && group.state == State::Empty {
-        // An administrator, or a consumer that only stores offsets.
+        // An admin client, or a consumer with manual assignment.
         return Ok(None);
     }
     let instance = request.group_instance_id.as_deref();
@@ -60,14 +61,14 @@ fn may_commit(
         return Err(ResponseError::IllegalGeneration);
     }
     match group.state {
-        // It knows the generation, so it has been told to ask for its assignment first.
+        // The member has joined the new generation but has not received its assignment.
         State::CompletingRebalance => Err(ResponseError::RebalanceInProgress),
         State::Empty | State::PreparingRebalance | State::Stable => Ok(Some(member)),
     }
 }
 
-/// Whether an offset may be committed in a transaction for a group of this kind. Its state is no matter, and requests of
-/// versions that cannot name a member are taken for what they say.
+/// Validates a transactional offset commit for a classic group. The rebalance state is ignored, and
+/// a request that names no member, as in old versions, is accepted.
 pub(in crate::coordinator) fn check_commit_in_transaction(
     shard: &Groups,
     request: &TxnOffsetCommitRequest,
@@ -87,7 +88,8 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     }
 }
 
-/// Whether OffsetDelete may touch a group: consumers are asked per topic, other members are not understood.
+/// Validates OffsetDelete. A non-empty group is allowed only if its members are consumers, whose
+/// subscriptions the caller checks per topic.
 pub(in crate::coordinator) fn check_delete_offsets(
     shard: &Groups,
     group: &GroupId,
@@ -101,11 +103,11 @@ pub(in crate::coordinator) fn check_delete_offsets(
     }
 }
 
-/// From when on the retention of the group's offsets counts.
+/// When the retention period of the group's offsets starts.
 pub(in crate::coordinator) fn offset_expiry(shard: &Groups, group: &GroupId) -> OffsetExpiry {
     let Some(group) = shard.classic.get(group) else { return OffsetExpiry::Committed };
     match group.state {
-        // Nobody has ever joined: offsets are all that it is for.
+        // No member has ever joined, so the group only stores offsets.
         _ if group.protocol_type.is_none() => OffsetExpiry::Committed,
         State::Empty if group.state_since.get() < 0 => OffsetExpiry::Committed,
         State::Empty => OffsetExpiry::Since(group.state_since),
@@ -116,7 +118,7 @@ pub(in crate::coordinator) fn offset_expiry(shard: &Groups, group: &GroupId) -> 
     }
 }
 
-/// Deletes the group, which has no offsets any more. `NON_EMPTY_GROUP` while it has members.
+/// Deletes the group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
 pub(in crate::coordinator) fn delete(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,

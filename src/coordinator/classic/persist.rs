@@ -1,8 +1,8 @@
-//! What is written of a group, and how a group comes back from it.
+//! Writes, replays and loads the record of a classic group.
 //!
-//! Kafka writes a group when it comes into being, when a generation is complete, when the last member has left, and when a
-//! static member was replaced. Between these a restart goes back to the last complete generation: members whose
-//! generation is newer are told so by their next request and join again.
+//! As in Kafka, the record is written when the group is created, when a generation completes, when
+//! the last member leaves and when a static member is replaced. A restart therefore returns to the
+//! last completed generation; members of a newer one get an error on their next request and rejoin.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::coordinator::group_state::{ClassicTimer, GroupTurn, Groups, GroupsHar
 use crate::coordinator::records::{ClassicGroupMember, ClassicGroupValue, GroupRecord};
 use crate::coordinator::{GroupId, MemberId};
 
-/// The group as it stands.
+/// Builds the record of the group's current state.
 pub(super) fn record(group: &ClassicGroup) -> GroupRecord {
     let value = ClassicGroupValue {
         protocol_type: group.protocol_type.as_deref().unwrap_or("").to_owned(),
@@ -40,7 +40,7 @@ fn member_value(group: &ClassicGroup, id: &MemberId, member: &Member) -> Classic
     }
 }
 
-/// Gives a record of type 2 its meaning.
+/// Applies a record of type 2 to the hard state.
 pub(in crate::coordinator) fn apply(
     hard: &mut GroupsHard,
     group: &GroupId,
@@ -51,12 +51,12 @@ pub(in crate::coordinator) fn apply(
         None if matches!(hard.groups.get(group), Some(HardGroup::Classic(_))) => {
             hard.remove(group);
         }
-        // A group that has become one of the new protocol is no longer this record's to end.
+        // The tombstone must not delete a consumer group that has replaced the classic one.
         None => {}
     }
 }
 
-/// The shard was just read from its log: every group lives again, and every member has a session from now on.
+/// Rebuilds the soft state of every classic group after a load, and starts each member's session.
 pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     shard.classic.clear();
     for (id, group) in &turn.hard().groups {
@@ -71,13 +71,12 @@ pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_
             step.touch(&id);
         }
         if step.group.members().len() > settings.group_max_size {
-            step.prepare_rebalance("the group is larger than group.max.size");
+            step.prepare_rebalance("group exceeds group.max.size");
         }
     }
 }
 
 impl GroupStep<'_, '_> {
-    /// Nothing that was set for the group runs out any more.
     pub(super) fn cancel_all_timers(&mut self) {
         self.cancel_timer(ClassicTimer::Join);
         self.cancel_timer(ClassicTimer::Sync);

@@ -1,4 +1,4 @@
-//! From one generation to the next: PreparingRebalance, the waits in it, CompletingRebalance.
+//! The join phase of a rebalance: from `PreparingRebalance` to `CompletingRebalance`.
 
 use kafka_protocol::ResponseError;
 
@@ -9,7 +9,7 @@ use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupReply};
 
 impl GroupStep<'_, '_> {
-    /// Begins a rebalance, or goes on with the one that has begun.
+    /// Starts a rebalance, or tries to complete the join phase of the one in progress.
     pub(super) fn rebalance(&mut self, reason: &str) {
         match self.group.state {
             State::PreparingRebalance => self.complete_join_if_all_have(),
@@ -19,10 +19,11 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// Everybody has to join again. Members learn of it from their next heartbeat.
+    /// Moves to `PreparingRebalance`. Members learn from their next heartbeat that they must
+    /// rejoin.
     pub(super) fn prepare_rebalance(&mut self, reason: &str) {
         let (group, generation) = (&self.group.id, self.group.generation);
-        tracing::debug!(%group, generation, reason, "group rebalances");
+        tracing::debug!(%group, generation, reason, "preparing to rebalance group");
         if self.group.state == State::CompletingRebalance {
             self.take_back_assignments();
         }
@@ -39,7 +40,8 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// Ends the join phase once everybody is there; the first rebalance takes its time nevertheless.
+    /// Completes the join phase if all members have joined and the initial rebalance delay is not
+    /// running.
     pub(super) fn complete_join_if_all_have(&mut self) {
         let is_open = self.group.state == State::PreparingRebalance;
         if is_open && self.group.first_wait.is_none() && self.group.all_have_joined() {
@@ -47,7 +49,7 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// The wait for members to join has run out.
+    /// Handles the expiration of the rebalance timeout or the initial rebalance delay.
     pub(super) fn join_expired(&mut self) {
         if self.group.state != State::PreparingRebalance {
             return;
@@ -65,21 +67,23 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// A new generation of whoever has joined. Dynamic members that have not are gone; static ones keep their place.
+    /// Starts a new generation. Dynamic members that have not rejoined are removed; static members
+    /// are kept.
     pub(super) fn complete_join(&mut self) {
         self.cancel_timer(ClassicTimer::Join);
         self.group.first_wait = None;
         self.remove_absent();
         let has_leader = self.group.elect_joined_leader().is_some();
         if !has_leader && self.group.members().len() > 0 {
-            // Only static members are left, and none has joined: their sessions decide.
+            // Only static members remain and none has rejoined. Wait until one does or their
+            // sessions expire.
             self.set_timer(ClassicTimer::Join, self.group.rebalance_timeout_ms());
             return;
         }
         self.group.next_generation(self.turn.now.wall);
         let (group, generation) = (&self.group.id, self.group.generation);
         let members = self.group.members().len();
-        tracing::debug!(%group, generation, members, "group has a new generation");
+        tracing::debug!(%group, generation, members, "join phase completed; starting new generation");
         match self.group.state {
             State::Empty => self.write(),
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
@@ -88,7 +92,8 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// A group without members waits so that members that start together have one rebalance, not one each.
+    /// Delays the first rebalance of an empty group, so that members that start together cause one
+    /// rebalance instead of one each.
     fn wait_for_more_members(&mut self) {
         let delay_ms = self.settings.group_initial_rebalance_delay_ms;
         if delay_ms <= 0 {
@@ -109,7 +114,7 @@ impl GroupStep<'_, '_> {
         absent.iter().for_each(|id| self.remove(id));
     }
 
-    /// Tells every member that waits of the new generation, and expects a SyncGroup of each.
+    /// Sends the JoinGroup responses of the new generation and starts the SyncGroup timeout.
     fn answer_joined(&mut self) {
         let generation = Generation::of(self.group);
         for id in self.group.member_ids() {
@@ -129,7 +134,8 @@ impl GroupStep<'_, '_> {
         self.set_timer(ClassicTimer::Sync, self.group.rebalance_timeout_ms());
     }
 
-    /// Members that wait for their part of a generation that will not be have to join again.
+    /// Discards the assignments of an abandoned generation and fails pending SyncGroup requests, so
+    /// that their members rejoin.
     fn take_back_assignments(&mut self) {
         self.group.clear_assignments();
         for (id, waiting) in self.group.take_waiting(Waiting::is_for_sync) {

@@ -1,4 +1,5 @@
-//! Answers, as their newest version has them; the front end leaves out what an older version does not have.
+//! Builds responses in their newest version. The front end drops the fields that an older version
+//! lacks.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use crate::coordinator::MemberId;
 use crate::coordinator::group_state::GroupReply;
 use crate::coordinator::group_state::classic::group::ClassicGroup;
 
-/// What the answers to JoinGroup of one generation share: made once, cloned for each member without copying.
+/// The fields shared by all JoinGroup and SyncGroup responses of one generation. Built once and
+/// cloned for each member without copying the strings.
 pub(super) struct Generation {
     number: i32,
     protocol_type: Option<StrBytes>,
@@ -30,7 +32,7 @@ impl Generation {
         }
     }
 
-    /// To a member that follows; `leader` and `members` are there to be set for the one that leads.
+    /// The JoinGroup response for a follower. The caller adds `members` for the leader.
     pub(super) fn joined(&self, id: &MemberId) -> JoinGroupResponse {
         JoinGroupResponse::default()
             .with_generation_id(self.number)
@@ -40,7 +42,7 @@ impl Generation {
             .with_member_id(member(id))
     }
 
-    /// To a member with what it was assigned.
+    /// The SyncGroup response that carries a member's assignment.
     pub(super) fn synced(&self, assignment: Bytes) -> GroupReply {
         let answer = SyncGroupResponse::default()
             .with_protocol_type(self.protocol_type.clone())
@@ -50,7 +52,7 @@ impl Generation {
     }
 }
 
-/// Everybody with what they subscribe to: for the leader alone.
+/// All members with their subscriptions, which only the leader receives.
 pub(super) fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember> {
     let described = group.members().map(|(id, state)| {
         let instance = state.instance.as_ref();
@@ -62,7 +64,7 @@ pub(super) fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember
     described.collect()
 }
 
-/// JoinGroup with an error; `member_id` is empty where the member has to begin again as an unknown one.
+/// A JoinGroup error response. `member_id` is empty if the member must rejoin as a new member.
 pub(in crate::coordinator) fn join_refused(member_id: &str, error: ResponseError) -> GroupReply {
     let answer = JoinGroupResponse::default()
         .with_error_code(error.code())
@@ -71,17 +73,14 @@ pub(in crate::coordinator) fn join_refused(member_id: &str, error: ResponseError
     GroupReply::Join(answer)
 }
 
-/// SyncGroup with an error.
 pub(in crate::coordinator) fn sync_refused(error: ResponseError) -> GroupReply {
     GroupReply::Sync(SyncGroupResponse::default().with_error_code(error.code()))
 }
 
-/// Heartbeat.
 pub(in crate::coordinator) fn heartbeat(outcome: Result<(), ResponseError>) -> GroupReply {
     GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(code(outcome)))
 }
 
-/// 0 or the error.
 pub(super) fn code(outcome: Result<(), ResponseError>) -> i16 {
     outcome.map_or_else(|error| error.code(), |()| 0)
 }

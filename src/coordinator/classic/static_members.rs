@@ -1,4 +1,5 @@
-//! Static members that have been started again (KIP-345, KIP-814): the same place, another member id.
+//! Replaces a restarted static member (KIP-345, KIP-814): it keeps its assignment under a new
+//! member id.
 
 use kafka_protocol::ResponseError;
 
@@ -10,11 +11,12 @@ use crate::coordinator::group_state::classic::group::State;
 use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupReply};
 
-/// Since this version a leader can be told that it need not assign anew (KIP-814).
+/// From this version on, a leader can be instructed to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 impl GroupStep<'_, '_> {
-    /// The instance joins without a member id: whoever used its name until now is fenced.
+    /// Handles a known instance id that joins without a member id. The previous member id is
+    /// fenced.
     pub(super) fn replace_static_member(
         &mut self,
         joining: Joining,
@@ -32,13 +34,13 @@ impl GroupStep<'_, '_> {
                 self.keep_generation(&joining, new, old_leader);
             }
             State::Stable => self.rebalance(&joining.reason),
-            // The leader may have been told the old id: what it assigns to that would be lost.
+            // The leader may have received the old id, and an assignment for that id would be lost.
             State::CompletingRebalance => self.prepare_rebalance(&joining.reason),
             State::PreparingRebalance | State::Empty => self.complete_join_if_all_have(),
         }
     }
 
-    /// The place of the member in this generation is its place still: no one else notices.
+    /// Admits the new member id to the current generation without a rebalance.
     fn keep_generation(&mut self, joining: &Joining, id: &MemberId, old_leader: Option<MemberId>) {
         self.write();
         self.group.set_waiting(id, Waiting::No);
@@ -49,7 +51,8 @@ impl GroupStep<'_, '_> {
                 answer.members = responses::subscriptions(self.group);
             }
         } else {
-            // A leader that was restarted must not assign, so it is shown its old id as the leader's.
+            // A restarted leader must not compute an assignment, so report its old id as the
+            // leader.
             answer.leader = old_leader.as_ref().map(responses::member).unwrap_or_default();
         }
         self.turn.answer(joining.token, GroupReply::Join(answer));

@@ -1,4 +1,5 @@
-//! SyncGroup 0 to 5 (Kafka's `classicGroupSync`): the leader says who gets what, everybody fetches their part.
+//! SyncGroup v0 to v5 (Kafka's `classicGroupSync`): the leader submits the assignment, and each
+//! member fetches its part.
 
 use std::collections::HashMap;
 
@@ -15,7 +16,7 @@ use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::machine::Token;
 
 impl GroupStep<'_, '_> {
-    /// SyncGroup in a group that exists.
+    /// Handles SyncGroup for an existing group.
     pub(super) fn sync(&mut self, request: &SyncGroupRequest, token: Token) {
         let id = match self.check_sync(request) {
             Ok(id) => id,
@@ -44,7 +45,7 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// Members that did not ask for their part of this generation in time are gone.
+    /// Removes the members that did not send SyncGroup in time, and starts a rebalance.
     pub(super) fn sync_expired(&mut self) {
         let is_open = matches!(self.group.state, State::CompletingRebalance | State::Stable);
         if !is_open || self.group.unsynced.is_empty() {
@@ -53,7 +54,7 @@ impl GroupStep<'_, '_> {
         for id in std::mem::take(&mut self.group.unsynced) {
             self.remove(&id);
         }
-        self.prepare_rebalance("members did not ask for their assignment");
+        self.prepare_rebalance("members did not send SyncGroup in time");
     }
 
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<MemberId, ResponseError> {
@@ -79,28 +80,30 @@ impl GroupStep<'_, '_> {
         }
     }
 
-    /// The generation is complete: it is written down, and whoever waits gets its part once that is safe.
+    /// Stores the leader's assignment and writes the group's record. The SyncGroup responses are
+    /// sent once the record is durable.
     fn assign(&mut self, request: &SyncGroupRequest) {
         let parts = request.assignments.iter();
         let parts: HashMap<&str, &Bytes> =
             parts.map(|part| (part.member_id.as_str(), &part.assignment)).collect();
         if self.is_too_large(&parts) {
-            // As Kafka does when its log refuses the record.
+            // Kafka returns the same error when its log rejects the record.
             self.end_all_waits(ResponseError::UnknownServerError);
-            return self.prepare_rebalance("the assignment is too large");
+            return self.prepare_rebalance("assignment is too large to store");
         }
         for id in self.group.member_ids() {
             let part = parts.get(id.as_str()).map(|part| Bytes::copy_from_slice(part));
             self.group.set_assignment(&id, part.unwrap_or_default());
         }
-        // With the time at which the members had joined, as Kafka writes it.
+        // Write before the transition, so that the record has the time at which the join phase
+        // completed, as in Kafka.
         self.write();
         self.enter(State::Stable);
         self.metrics.group_classic_rebalances.increment();
         self.hand_out();
     }
 
-    /// True if the record of the generation would exceed its limit, which is logged.
+    /// True if the group's record would exceed the size limit. Logs a warning in that case.
     fn is_too_large(&self, parts: &HashMap<&str, &Bytes>) -> bool {
         let sizes = self.group.members().map(|(id, member)| {
             let assignment = parts.get(id.as_str()).map_or(0, |part| part.len());
@@ -110,7 +113,7 @@ impl GroupStep<'_, '_> {
         let bytes = sizes.sum();
         let exceeded = self.turn.exceeded_limit(bytes, |limits| limits.record_bytes_max);
         if let Some(limit) = exceeded {
-            tracing::warn!(group = ?self.group.id, bytes, limit, "refusing an assignment that is too large to store, the group rebalances; raise highwater.memory.bytes");
+            tracing::warn!(group = ?self.group.id, bytes, limit, "rejecting group assignment that exceeds the record size limit; the group will rebalance; raise highwater.memory.bytes");
         }
         exceeded.is_some()
     }

@@ -1,4 +1,5 @@
-//! Who a heartbeat is from, and whether it may go on. Nothing is written here, so that a refusal leaves nothing behind.
+//! Identifies and validates the sender of a heartbeat. This module writes nothing, so a rejected
+//! request has no effect.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
@@ -9,19 +10,19 @@ use crate::coordinator::group_state::consumer::member::{JOIN_EPOCH, Member, Memb
 use crate::coordinator::group_state::consumer::partitions::{self, holds};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 
-/// Who a heartbeat is from.
+/// The validated sender of a heartbeat or join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::coordinator) enum Visitor {
-    /// A member.
+    /// An existing member.
     Member(MemberId),
-    /// Somebody new.
+    /// A new member.
     New(MemberId),
-    /// A static member that goes on under a new id, or comes back under the old one.
+    /// A static member that rejoins, under a new member id or its previous one.
     Replaces { old: MemberId, new: MemberId },
 }
 
 impl Visitor {
-    /// The id that it has from now on.
+    /// The member id that applies after this request.
     pub(in crate::coordinator) fn id(&self) -> &MemberId {
         match self {
             Self::Member(id) | Self::New(id) => id,
@@ -30,16 +31,16 @@ impl Visitor {
     }
 }
 
-/// What a heartbeat says of its sender.
+/// The identity that a heartbeat claims.
 #[derive(Debug)]
 pub(in crate::coordinator) struct Caller<'a> {
     pub(in crate::coordinator) group: &'a GroupId,
-    /// As in the request, or made for it where the request has none.
+    /// The member id of the request, or a generated one if the request has none.
     pub(in crate::coordinator) member: MemberId,
     pub(in crate::coordinator) request: &'a ConsumerGroupHeartbeatRequest,
 }
 
-/// Tells who it is, in a group that may not exist yet: then it is a join.
+/// Validates the sender. `group` is `None` only for a join that creates the group.
 pub(super) fn admit(
     settings: &GroupSettings,
     group: Option<&ConsumerGroup>,
@@ -62,7 +63,7 @@ pub(super) fn admit(
     Ok(visitor)
 }
 
-/// A leave: the member that it is about.
+/// The member that a leave request refers to.
 pub(super) fn leaver<'a>(
     group: &'a ConsumerGroup,
     caller: &Caller<'_>,
@@ -109,7 +110,7 @@ fn admit_static(
         return Ok(Visitor::Member(id.clone()));
     }
     match group.static_member(instance.as_str()) {
-        // An id of a member without this instance is a member all the same, as in Kafka.
+        // As in Kafka, a known member id is accepted even if that member has no such instance id.
         None => Ok(match group.named(caller.member.as_str()) {
             Some((id, _)) => Visitor::Member(id.clone()),
             None => Visitor::New(caller.member.clone()),
@@ -122,7 +123,7 @@ fn admit_static(
     }
 }
 
-/// The member behind an instance, if it is the caller.
+/// The member that owns an instance id. Fails unless that member is the caller.
 fn owner<'a>(
     group: &'a ConsumerGroup,
     instance: &InstanceId,
@@ -136,8 +137,8 @@ fn owner<'a>(
     Err(HeartbeatError::FencedInstance { instance: instance.clone(), owner: owner.clone() })
 }
 
-/// The epoch that the member was told last; or the one before, if it has nothing that it should not have: then the last
-/// answer was lost on its way.
+/// Accepts the member's current epoch. Also accepts the previous epoch if the member owns only
+/// assigned partitions, which means that the last response was lost.
 fn check_epoch(
     member: &Member,
     request: &ConsumerGroupHeartbeatRequest,

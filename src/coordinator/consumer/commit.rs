@@ -1,4 +1,5 @@
-//! Whether members may commit and read offsets (Kafka's `ConsumerGroup.validateOffsetCommit` and `validateOffsetFetch`).
+//! Validates offset commits and fetches of a consumer group (Kafka's
+//! `ConsumerGroup.validateOffsetCommit` and `validateOffsetFetch`).
 
 use std::cmp::Ordering;
 
@@ -11,10 +12,11 @@ use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
 use crate::coordinator::group_state::{Call, GroupTurn, GroupsHard, consumer_group};
 use crate::metadata::Image;
 
-/// Since that version OffsetCommit can tell a stale epoch.
+/// The first OffsetCommit version that supports member epochs and `STALE_MEMBER_EPOCH`.
 const MEMBER_EPOCHS_SINCE: i16 = 9;
 
-/// A commit of an older epoch counts as well, for partitions that the member has had since then (KIP-1251).
+/// A commit with an older epoch is accepted for partitions that the member has owned since that
+/// epoch (KIP-1251).
 pub(in crate::coordinator) fn check_commit(
     turn: &GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
@@ -45,8 +47,8 @@ fn committed(request: &OffsetCommitRequest) -> impl Iterator<Item = (&str, i32)>
     })
 }
 
-/// As [`check_commit`] for a commit in a transaction, where clients that name no member are taken for none, and versions do not
-/// know of stale epochs.
+/// Like [`check_commit`], for a transactional commit. A request that names no member is accepted,
+/// and a stale epoch is reported as `ILLEGAL_GENERATION`.
 pub(in crate::coordinator) fn check_commit_in_transaction(
     turn: &GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
@@ -69,7 +71,7 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     }
 }
 
-/// True if the member has had the partition since that epoch.
+/// True if the partition was assigned to the member in `epoch` or earlier.
 fn has_had(image: &Image, member: &Member, (topic, partition): (&str, i32), epoch: i32) -> bool {
     image.topic(topic).is_some_and(|known| {
         let since = member.current.held_since(TopicIdPartition::new(known.id, partition));
@@ -77,7 +79,7 @@ fn has_had(image: &Image, member: &Member, (topic, partition): (&str, i32), epoc
     })
 }
 
-/// OffsetFetch says who asks since version 9, and admin clients never do.
+/// OffsetFetch names the member from v9 on. Admin clients never do.
 pub(in crate::coordinator) fn check_fetch(
     hard: &GroupsHard,
     request: &OffsetFetchRequestGroup,

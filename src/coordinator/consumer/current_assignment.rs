@@ -1,12 +1,13 @@
-//! One member's next step from what it has to what it should have (Kafka's `CurrentAssignmentBuilder`).
+//! Computes a member's next current assignment (Kafka's `CurrentAssignmentBuilder`).
 //!
-//! A member first lets go of what it should not have, stays in its epoch until it says that it has, and only then enters the
-//! epoch of the target and is given what nobody else holds. So no partition has two owners at any time.
+//! A member first revokes the partitions that are not in its target, and stays in its epoch until
+//! it confirms the revocation. Only then does it move to the target epoch and receive the
+//! partitions that no other member owns. So a partition never has two owners.
 //!
 //! ```text
-//! Stable ── new target ─┬─ must let go ──> UnrevokedPartitions ── it has ─┐
-//!    ^                  └──────────────────────────────┬──────────────────┘
-//!    └── everything is there ── UnreleasedPartitions <─┴─ others hold a part
+//! Stable ── new target ─┬─ must revoke ──> UnrevokedPartitions ── revoked ─┐
+//!    ^                  └─────────────────────────────┬────────────────────┘
+//!    └────── all released ── UnreleasedPartitions <───┴─ some are owned by others
 //! ```
 
 use crate::coordinator::group_state::consumer::member::{Current, Member, MemberState};
@@ -15,22 +16,22 @@ use crate::coordinator::group_state::consumer::partitions::{
 };
 use crate::types::TopicId;
 
-/// What a step depends on beside the member.
+/// The inputs of a reconciliation step other than the member.
 #[derive(Debug)]
 pub(super) struct Surroundings<'a> {
-    /// Topics that the member subscribes to and that exist, in the order of their ids.
+    /// The member's subscribed topics that exist, sorted by id.
     pub(super) subscribed: Vec<TopicId>,
     pub(super) target_epoch: i32,
     pub(super) target: &'a [TopicIdPartition],
-    /// Who holds what in the group.
     pub(super) owners: &'a Owners,
-    /// What the member says it owns, if it says so.
+    /// The partitions that the member reports as owned, if the request includes them.
     pub(super) reported: Option<Vec<TopicIdPartition>>,
-    /// The subscription has just changed: topics that it no longer names are to be let go of even without a new target.
+    /// True if the subscription just changed. Unsubscribed topics are then revoked even without a
+    /// new target assignment.
     pub(super) subscription_changed: bool,
 }
 
-/// Where the member is after the step; the same as before if it cannot go further.
+/// The member's next current assignment, which is unchanged if the member cannot advance.
 pub(super) fn step(member: &Member, around: &Surroundings<'_>) -> Current {
     let current = &member.current;
     match current.state {
@@ -62,7 +63,8 @@ impl Surroundings<'_> {
         self.is_subscribed(at.topic) && self.target.binary_search(&at).is_ok()
     }
 
-    /// True if the member still owns one of them; one that does not say counts as one that does.
+    /// True if the member still owns any of these partitions. A member that reports nothing is
+    /// assumed to own them.
     fn owns_any(&self, holding: &[Held]) -> bool {
         match &self.reported {
             None => true,
@@ -71,7 +73,7 @@ impl Surroundings<'_> {
     }
 }
 
-/// Towards the target.
+/// Moves towards the target assignment: revokes partitions first, and assigns free ones after that.
 fn approach(current: &Current, around: &Surroundings<'_>) -> Current {
     let (kept, revoked): (Holding, Holding) =
         current.assigned.iter().partition(|held| around.is_wanted(held.at));
@@ -91,7 +93,8 @@ fn approach(current: &Current, around: &Surroundings<'_>) -> Current {
     next
 }
 
-/// What the member keeps and whatever else of its target nobody holds; whether that is all of it.
+/// Adds the free partitions of the target to `assigned`. Also returns whether all of them were
+/// free.
 fn with_what_is_free(
     mut assigned: Holding,
     current: &Current,
@@ -102,7 +105,7 @@ fn with_what_is_free(
         |at: &&TopicIdPartition| around.is_subscribed(at.topic) && !holds(&assigned[..kept], **at);
     let (free, held): (Vec<&TopicIdPartition>, Vec<&TopicIdPartition>) =
         around.target.iter().filter(missing).partition(|at| {
-            // What the member itself was about to let go of is not somebody else's.
+            // A partition pending revocation by this member can be returned to it.
             !around.owners.is_held(**at) || holds(&current.pending_revocation, **at)
         });
     let since_epoch = around.target_epoch;
@@ -111,7 +114,7 @@ fn with_what_is_free(
     (assigned, held.is_empty())
 }
 
-/// Without the topics that the member no longer subscribes to, in the same epoch.
+/// Revokes the partitions of unsubscribed topics without changing the epoch.
 fn shrink(current: &Current, around: &Surroundings<'_>) -> Current {
     if topics(&current.assigned).all(|topic| around.is_subscribed(topic)) {
         return current.clone();

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe (KIP-848, and KIP-1099 for the type of members).
+//! ConsumerGroupDescribe (KIP-848; KIP-1099 for the member type).
 
 use kafka_protocol::messages::TopicName as WireTopicName;
 use kafka_protocol::messages::consumer_group_describe_response::{
@@ -14,12 +14,12 @@ use crate::coordinator::group_state::{GroupTurn, Groups, check_reply, consumer_g
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
 
-/// `memberType` of a member that speaks the classic protocol.
+/// The `memberType` of a member of the classic protocol.
 const CLASSIC: i8 = 0;
-/// `memberType` of a member that speaks the new one.
+/// The `memberType` of a member of the consumer protocol.
 const CONSUMER: i8 = 1;
 
-/// For version 1; version 0 has no `member_type`.
+/// Builds the v1 response; v0 lacks `member_type`.
 pub(in crate::coordinator) fn describe(
     shard: &Groups,
     turn: &GroupTurn<'_>,
@@ -42,7 +42,7 @@ pub(in crate::coordinator) fn describe(
         .with_members(members.collect())
 }
 
-/// About how much memory the description takes: it repeats topic names that members share.
+/// Estimates the memory of the response, which repeats topic names for each member.
 fn reply_bytes(image: &Image, group: &ConsumerGroup) -> usize {
     let of_member = |(id, member): (&MemberId, &Member)| {
         let names = member.topics().iter().map(|it| size_of::<WireTopicName>() + it.as_str().len());
@@ -65,7 +65,7 @@ fn described(
 ) -> DescribedMember {
     let subscription = &member.subscription;
     let names = member.topics().iter().map(|name| WireTopicName(text(name.as_str())));
-    // What a member has yet to let go of is still its own (Kafka since 4.3).
+    // Partitions pending revocation are reported as assigned, as in Kafka 4.3 and later.
     let current = &member.current;
     let mut assigned: Vec<_> =
         current.assigned.iter().chain(&current.pending_revocation).map(|held| held.at).collect();
@@ -84,7 +84,7 @@ fn described(
         .with_member_type(if member.is_classic() { CLASSIC } else { CONSUMER })
 }
 
-/// Topics that are gone have no name and are left out.
+/// Omits deleted topics, whose names are unknown.
 fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
     let topic = |chunk: &[TopicIdPartition]| {
         let topic = image.topic_by_id(chunk[0].topic)?;

@@ -1,4 +1,4 @@
-//! The epoch of a group: what begins a new one.
+//! Bumps the group epoch, and resolves subscribed regular expressions.
 
 use super::{metadata_hash, sessions};
 use crate::coordinator::GroupId;
@@ -6,12 +6,12 @@ use crate::coordinator::group_state::{GroupTurn, Groups, consumer_group};
 use crate::coordinator::pattern::{WorkBudget, topics_matching};
 use crate::coordinator::records::{ConsumerGroupValue, GroupRecord, RegularExpressionValue};
 
-/// Whether something has already happened that needs a new target.
+/// When to bump the group epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bump {
-    /// The epoch ends whatever the topics look like.
+    /// Unconditionally, because a change already requires a new target assignment.
     Always,
-    /// It ends if the topics look different.
+    /// Only if the metadata hash of the subscribed topics has changed.
     IfTopicsChanged,
 }
 
@@ -21,7 +21,7 @@ impl Bump {
     }
 }
 
-/// Compares the topics with what they were when the epoch began, and begins a new one if need be.
+/// Recomputes the metadata hash, and bumps the group epoch as `bump` specifies.
 pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId, bump: Bump) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
     let topics = group.topics().filter_map(|(name, _)| turn.image.topic(name.as_str()));
@@ -40,9 +40,10 @@ pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId
     sessions(shard, id).refresh_metadata = false;
 }
 
-/// Matches patterns with the topics there are and writes down what they match. True if that has changed.
+/// Matches regular expressions against the current topics and writes the results. Returns true if
+/// any result changed.
 ///
-/// A stored pattern that cannot be compiled or matched keeps the topics that it had.
+/// A stored expression that cannot be compiled or matched keeps its previous topics.
 pub(super) fn resolve(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -60,7 +61,7 @@ pub(super) fn resolve(
             None => topics_matching(&expression, turn.image, &mut budget),
         };
         let topics = matched.unwrap_or_else(|error| {
-            tracing::warn!(group = ?id, pattern = ?expression, error, topics = known.len(), "a subscribed regular expression cannot be evaluated: it keeps its topics and matches no new ones until the consumer subscribes with another");
+            tracing::warn!(group = ?id, pattern = ?expression, error, topics = known.len(), "failed to resolve subscribed regular expression; it keeps its current topics and matches no new ones until the consumer changes its subscription");
             known.to_vec()
         });
         changed |= known != topics;

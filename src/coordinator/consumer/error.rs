@@ -1,4 +1,4 @@
-//! Why ConsumerGroupHeartbeat is refused.
+//! The errors of ConsumerGroupHeartbeat.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
@@ -6,75 +6,51 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 
-/// The outcomes; each has a code of Kafka's, and a text for whoever reads the client's log: Kafka's own where its clients and
-/// tests compare it.
+/// Each variant maps to a Kafka error code and a message for the client's log. The message equals
+/// Kafka's where Kafka's clients or tests compare it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::coordinator) enum HeartbeatError {
-    /// A field that must be set is not, or the reverse.
+    /// A required field is missing, or a field has an invalid value.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// The broker has no such assignor.
+    /// The requested server-side assignor is not configured.
     #[error("ServerAssignor {assignor} is not supported. Supported assignors: {known}.")]
     UnsupportedAssignor {
-        /// What was asked for.
         assignor: String,
-        /// `group.consumer.assignors`.
+        /// The value of `group.consumer.assignors`.
         known: String,
     },
-    /// The pattern cannot be compiled, or not within the limits.
+    /// The regular expression is invalid or exceeds the limits.
     #[error("the subscribed regular expression is not valid: {0}")]
     InvalidPattern(String),
-    /// Only a request that joins makes a group.
+    /// The group does not exist and the request is not a join.
     #[error("group {0} not found")]
     UnknownGroup(GroupId),
-    /// It belongs to the classic protocol, and stays there.
+    /// The group is a classic group that cannot be upgraded.
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
-    NotUpgraded {
-        /// Which one.
-        group: GroupId,
-        /// Why it stays.
-        reason: &'static str,
-    },
-    /// `group.consumer.max.size`.
+    NotUpgraded { group: GroupId, reason: &'static str },
+    /// The group has reached `group.consumer.max.size`.
     #[error("The consumer group has reached its maximum capacity of {0} members.")]
     Full(usize),
-    /// Nobody of that name is in the group.
+    /// The member id is not in the group.
     #[error("Member {member} is not a member of group {group}.")]
-    UnknownMember {
-        /// Which group.
-        group: GroupId,
-        /// Who asked.
-        member: String,
-    },
-    /// No static member of that name is in the group.
+    UnknownMember { group: GroupId, member: String },
+    /// The instance id is not in the group.
     #[error("Instance id {0} is unknown.")]
     UnknownInstance(InstanceId),
-    /// The instance has gone on under another member id.
-    #[error("instance id {instance} belongs to member {owner} now")]
-    FencedInstance {
-        /// Which instance.
-        instance: InstanceId,
-        /// Under which id.
-        owner: MemberId,
-    },
-    /// The instance is in the group and has not left.
+    /// The instance id now belongs to another member id.
+    #[error("instance id {instance} was fenced by member {owner}")]
+    FencedInstance { instance: InstanceId, owner: MemberId },
+    /// The instance id is in use by a member that has not left.
     #[error("instance id {instance} is still in use by member {owner}")]
-    UnreleasedInstance {
-        /// Which instance.
-        instance: InstanceId,
-        /// By whom.
-        owner: MemberId,
-    },
-    /// The member's epoch is neither the one it was told last nor the one before.
-    #[error("member epoch {received} is not {known}: give all partitions up and join again")]
-    FencedEpoch {
-        /// What it came with.
-        received: i32,
-        /// What it should have come with.
-        known: i32,
-    },
-    /// A later version of Kafka wrote what the member is doing.
-    #[error("the state of the member is not known: give all partitions up and join again")]
+    UnreleasedInstance { instance: InstanceId, owner: MemberId },
+    /// The member epoch is neither the current nor the previous one.
+    #[error(
+        "member epoch {received} does not match the current epoch {known}; the member must abandon all its partitions and rejoin"
+    )]
+    FencedEpoch { received: i32, known: i32 },
+    /// The member's state was written by a newer Kafka version.
+    #[error("the member is in an unknown state; it must abandon all its partitions and rejoin")]
     UnknownState,
 }
 

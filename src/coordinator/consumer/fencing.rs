@@ -1,4 +1,4 @@
-//! Members go: by themselves, or because they were not heard of in time.
+//! Removes members that left the group or timed out.
 
 use super::epoch::{self, Bump};
 use super::timers;
@@ -7,7 +7,8 @@ use crate::coordinator::records::{GroupRecord, TargetAssignmentValue};
 use crate::coordinator::{GroupId, MemberId};
 use crate::types::Timestamp;
 
-/// Removes members of a group. If those who stay all speak the classic protocol, it becomes a classic group.
+/// Removes members and bumps the group epoch. Callers use `migration::remove_members`, which first
+/// checks whether the group must be downgraded instead.
 pub(in crate::coordinator) fn remove(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -24,7 +25,7 @@ pub(in crate::coordinator) fn remove(
     close_if_empty(turn, group);
 }
 
-/// What a member is known by, in the order in which it must go.
+/// Writes the tombstones of a member, in the order that replay requires.
 pub(super) fn write_removal(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
     let of = || (group.clone(), member.clone());
     let (group, member) = of();
@@ -35,7 +36,7 @@ pub(super) fn write_removal(turn: &mut GroupTurn<'_>, group: &GroupId, member: &
     turn.write(GroupRecord::ConsumerMember { group, member, value: None });
 }
 
-/// Patterns that members subscribe to, each once.
+/// The distinct regular expressions that `members` subscribe to.
 fn patterns(turn: &GroupTurn<'_>, group: &GroupId, members: &[MemberId]) -> Vec<String> {
     let Some(group) = consumer_group(turn.hard(), group.as_str()) else { return Vec::new() };
     let members = members.iter().filter_map(|id| group.member(id.as_str()));
@@ -46,7 +47,7 @@ fn patterns(turn: &GroupTurn<'_>, group: &GroupId, members: &[MemberId]) -> Vec<
     patterns
 }
 
-/// Drops what patterns matched that nobody subscribes to any more.
+/// Writes tombstones for those of `patterns` that no member subscribes to any more.
 pub(super) fn forget_unused(turn: &mut GroupTurn<'_>, group: &GroupId, patterns: Vec<String>) {
     for expression in patterns {
         let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return };
@@ -57,7 +58,8 @@ pub(super) fn forget_unused(turn: &mut GroupTurn<'_>, group: &GroupId, patterns:
     }
 }
 
-/// A group without members needs no target: the next member must not wait for the assignment interval.
+/// Completes the target assignment of an empty group, so that the next member does not wait for the
+/// assignment interval.
 fn close_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
     let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return };
     if known.is_empty() {

@@ -1,11 +1,12 @@
-//! Times that a group goes by: its own (resource type GROUP), else the broker's (Kafka's `GroupConfig`).
+//! The effective config of a consumer group: its own (resource type GROUP) or else the broker's
+//! (Kafka's `GroupConfig`).
 
 use std::collections::BTreeMap;
 
 use crate::coordinator::group_state::GroupSettings;
 use crate::metadata::{ConfigResource, Image};
 
-/// What holds for a group, in milliseconds, within the broker's bounds.
+/// The effective timeouts of a group, clamped to the broker's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
     pub(super) session_timeout_ms: i32,
@@ -32,7 +33,8 @@ impl Limits {
     }
 }
 
-/// Shortest time between two targets of a group. Asked when a target is due, not for every heartbeat.
+/// The minimum time between two target assignments. Read only when a new one is needed, not on
+/// every heartbeat.
 pub(super) fn assignment_interval_ms(settings: &GroupSettings, image: &Image, group: &str) -> i32 {
     let own = image.overrides(&ConfigResource::Group(group.to_owned()));
     let own = number(&own, "consumer.assignment.interval.ms");
@@ -47,7 +49,7 @@ fn number(own: &BTreeMap<String, String>, name: &str) -> Option<i32> {
     own.get(name)?.trim().parse().ok()
 }
 
-/// The broker's bounds may have become narrower since the group's value was set.
+/// The broker's bounds may have been narrowed since the group's value was set.
 fn bounded(value: i32, min: i32, max: i32) -> i32 {
     value.max(min).min(max)
 }

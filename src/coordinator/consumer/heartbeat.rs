@@ -1,7 +1,8 @@
-//! ConsumerGroupHeartbeat: join, stay, leave.
+//! ConsumerGroupHeartbeat: join, stay in or leave a consumer group.
 //!
-//! A heartbeat first finds out who it is from, which may refuse it and changes nothing. Then, each step on what the one before
-//! has written: the subscription and with it the group's epoch, the target of that epoch, the member's next step towards it.
+//! The sender is validated first, which changes no state. Then each step builds on the records of
+//! the previous one: update the subscription and group epoch, compute the target assignment for
+//! that epoch, and reconcile the member towards it.
 
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -64,7 +65,8 @@ pub(in crate::coordinator) fn join_or_stay(
         .with_heartbeat_interval_ms(limits.heartbeat_interval_ms))
 }
 
-/// Refuses a pattern that cannot be compiled, from those who may go on; before anything is written.
+/// Rejects an invalid regular expression before any record is written. The sender is validated
+/// first.
 pub(in crate::coordinator) fn check_pattern(
     shard: &mut Groups,
     turn: &GroupTurn<'_>,
@@ -77,13 +79,13 @@ pub(in crate::coordinator) fn check_pattern(
     match known {
         Some(_) => drop(admission::admit(&shard.settings, known, caller)?),
         None if caller.request.member_epoch == JOIN_EPOCH => {}
-        // It is no member of what is not there.
+        // The request will fail anyway, because the group does not exist.
         None => return Ok(()),
     }
     subscription::check_pattern(shard, turn.image, known, caller.request)
 }
 
-/// A request that says everything, as members send when they join and when they do not know what has been heard of them.
+/// True for a full request, which a member sends when it joins or after an error or timeout.
 fn is_full(request: &Request) -> bool {
     request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())

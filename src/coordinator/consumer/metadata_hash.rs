@@ -1,12 +1,14 @@
-//! A hash over what a group's subscribed topics look like (Kafka's `Utils.computeTopicHash` and `computeGroupHash`).
+//! The hash of a group's subscribed topics (Kafka's `Utils.computeTopicHash` and
+//! `computeGroupHash`).
 //!
-//! It is in the record of the group's epoch; when it changes, partitions have come or gone and the group needs a new target.
-//! XXH3-64 with seed 0 over, little-endian:
+//! It is stored with the group epoch. A different hash means that topic metadata changed and the
+//! group needs a new target assignment. It is XXH3-64 with seed 0 over these little-endian fields:
 //!
 //! ```text
-//! topic: 0 u8 | most, least significant bits of the id i64 i64 | name utf-16, its length i32 | partitions i32
-//!        | for each: index i32, for each rack in order: length i32, rack utf-16, its length i32
-//! group: hash of each topic that exists, in order of their names; 0 if there is none
+//! topic: 0 u8 | most, least significant bits of the id i64 i64
+//!        | name utf-16, its length i32 | partitions i32
+//!        | per partition: index i32, per rack in order: length i32, rack utf-16, its length i32
+//! group: the hash of each existing topic, sorted by name; 0 if there is none
 //! ```
 
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use twox_hash::XxHash3_64;
 
 use crate::metadata::{Image, PartitionState, Topic};
 
-/// Of a group with these topics, which exist.
+/// The hash of a group that subscribes to these existing topics.
 pub(in crate::coordinator) fn of_group<'a>(
     image: &Image,
     topics: impl Iterator<Item = &'a Arc<Topic>>,
@@ -46,7 +48,7 @@ fn of_topic(image: &Image, topic: &Topic) -> i64 {
     hash(&bytes)
 }
 
-/// Racks of the replicas whose brokers have one, in order.
+/// The sorted racks of a partition's replicas. Brokers without a rack are skipped.
 fn racks<'a>(image: &'a Image, partition: &'a PartitionState) -> Vec<&'a str> {
     let rack = |id| image.broker(id).and_then(|broker| broker.rack.as_deref());
     let mut racks: Vec<_> = partition.replicas.iter().filter_map(|id| rack(*id)).collect();

@@ -1,4 +1,5 @@
-//! Topics come, grow and go: the groups that this concerns look at them with their next heartbeat.
+//! Tracks topic creation, deletion and expansion. An affected group refreshes its metadata on its
+//! next heartbeat.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use crate::coordinator::group_state::consumer::seen_topics::Topics;
 use crate::coordinator::group_state::{GroupTurn, Groups, HardGroup};
 use crate::types::TopicName;
 
-/// Marks the groups that subscribe to a topic that is another one than before. Costs a look-up for each subscribed topic.
+/// Marks the groups that subscribe to a changed topic. Costs one lookup per subscribed topic.
 pub(in crate::coordinator) fn image_changed(shard: &mut Groups, turn: &GroupTurn<'_>) {
     if Arc::ptr_eq(&shard.consumer_topics.topics, &turn.image.topics) {
         return;
@@ -23,7 +24,7 @@ pub(in crate::coordinator) fn image_changed(shard: &mut Groups, turn: &GroupTurn
     }
 }
 
-/// Takes note of the topics there are; returns those there were.
+/// Records the current topics and returns the previous ones.
 pub(super) fn see(shard: &mut Groups, turn: &GroupTurn<'_>) -> Topics {
     let seen = &mut shard.consumer_topics;
     seen.changed_at = turn.image.end_offset.get();

@@ -1,10 +1,11 @@
-//! Groups of the new consumer protocol (KIP-848; Kafka's `ConsumerGroup`), and classic members in them.
+//! The consumer group protocol (KIP-848; Kafka's `ConsumerGroup`).
 //!
-//! The coordinator decides who has what. Each change of members, subscriptions or topics begins an epoch of the group; a
-//! target assignment is made for it; each member is taken towards its part of the target, heartbeat by heartbeat, such that
-//! no partition has two owners.
+//! The coordinator computes the assignment. Every change of members, subscriptions or topics bumps
+//! the group epoch, and a target assignment is computed for that epoch. Each heartbeat reconciles
+//! one member towards its target, so that a partition never has two owners.
 //!
-//! What is here only forwards; `heartbeat` is where to begin reading.
+//! Start reading at `heartbeat`. Requests of classic members in a consumer group are handled in
+//! `migration`.
 
 pub(super) mod admission;
 mod assignor;
@@ -41,13 +42,13 @@ use super::GroupId;
 use super::group_state::consumer::group::ConsumerSessions;
 use super::group_state::{GroupTurn, Groups, consumer_group};
 
-/// The shard was just read from its log: makes the soft state of every group of this kind and sets its timers.
+/// Records the current topics and starts the timers of every consumer group after a load.
 pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     metadata_updates::see(shard, turn);
     timers::loaded(shard, turn);
 }
 
-/// Deletes the group, which has no offsets any more. `NON_EMPTY_GROUP` while it has members.
+/// Deletes the group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.
 pub(super) fn delete(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,

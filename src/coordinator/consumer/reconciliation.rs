@@ -1,4 +1,4 @@
-//! A member's step towards its target, written down.
+//! Reconciles a member and writes its new current assignment.
 
 use super::current_assignment::{self, Surroundings};
 use super::subscription::Subscribed;
@@ -12,8 +12,8 @@ use crate::coordinator::{GroupId, MemberId};
 use crate::metadata::Image;
 use crate::types::{TopicId, TopicName};
 
-/// Takes the member as far as it can go; true if what it is assigned has changed. What it says it owns is looked at only if
-/// it is on its way.
+/// Advances the member as far as possible, and returns true if its assigned partitions changed.
+/// `reported` is called only if the member needs reconciliation.
 pub(in crate::coordinator) fn advance(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -64,7 +64,8 @@ fn write(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId, next: &Cu
     });
 }
 
-/// Who must let go has the rebalance time-out for it. Classic members have time-outs of their own.
+/// Runs the rebalance timeout while the member has partitions to revoke. Classic members have their
+/// own timers.
 fn watch_revocation(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,

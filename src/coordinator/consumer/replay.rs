@@ -1,7 +1,8 @@
-//! What records of types 3 to 8 and 16 mean (Kafka's `GroupMetadataManager.replay`).
+//! Applies records of types 3 to 8 and 16 to the hard state (Kafka's
+//! `GroupMetadataManager.replay`).
 //!
-//! Order is not relied upon more than a compacted log keeps it: a member may be known by what it holds before it is known
-//! by what it subscribes to, and tombstones may come for what was never seen.
+//! Replay assumes no more order than a compacted log preserves: a member's assignment may precede
+//! its subscription, and a tombstone may refer to a key that was never seen.
 
 use crate::coordinator::GroupId;
 use crate::coordinator::group_state::consumer::group::{ConsumerGroup, TargetAssignment};
@@ -11,7 +12,7 @@ use crate::coordinator::group_state::{GroupsHard, HardGroup};
 use crate::coordinator::records::GroupRecord;
 use crate::types::Timestamp;
 
-/// Gives a record its meaning; other types are none of this module's business.
+/// Applies a consumer group record. Other record types are ignored.
 pub(in crate::coordinator) fn apply(hard: &mut GroupsHard, record: &GroupRecord) {
     let Some((group, is_tombstone)) = subject(record) else { return };
     hard.unpack(group);
@@ -42,7 +43,7 @@ fn subject(record: &GroupRecord) -> Option<(&GroupId, bool)> {
     }
 }
 
-/// A group begins with the first record of it. A classic group that it takes the place of is gone.
+/// Creates the consumer group on its first record, replacing a classic group with the same id.
 fn make(hard: &mut GroupsHard, group: &GroupId) {
     if !matches!(hard.groups.get(group), Some(HardGroup::Consumer(_))) {
         hard.put(group, HardGroup::Consumer(Box::new(ConsumerGroup::fresh())));

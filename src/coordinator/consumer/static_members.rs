@@ -1,4 +1,5 @@
-//! Static members (KIP-345) leave for a while and come back under another id, with what they had.
+//! Static members (KIP-345) can leave temporarily and rejoin with their assignment under a new
+//! member id.
 
 use super::{fencing, timers};
 use crate::coordinator::group_state::consumer::member::{Current, STATIC_LEAVE_EPOCH};
@@ -7,7 +8,8 @@ use crate::coordinator::group_state::{GroupTurn, consumer_group};
 use crate::coordinator::records::{GroupRecord, TargetMemberValue};
 use crate::coordinator::{GroupId, MemberId};
 
-/// The member keeps its place until its session ends; whatever it was to let go of, it has.
+/// Keeps the member's assignment until its session expires. Its pending revocations count as
+/// complete.
 pub(super) fn leave_for_a_while(turn: &mut GroupTurn<'_>, group: &GroupId, id: &MemberId) {
     let known =
         consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
@@ -15,13 +17,14 @@ pub(super) fn leave_for_a_while(turn: &mut GroupTurn<'_>, group: &GroupId, id: &
     let mut current = member.current.clone();
     current.epoch = STATIC_LEAVE_EPOCH;
     current.pending_revocation = Holding::new();
-    // Whoever comes back has had them for ever: no commit of it is too old.
+    // Reset the assignment epochs, so that no commit of the rejoining member is stale.
     current.assigned.iter_mut().for_each(|held| held.since_epoch = 0);
     write_current(turn, group, id, &current);
     timers::stop_rebalance(turn, group, id);
 }
 
-/// The member goes on as `new`, which joins: with the subscription, the target and the partitions of `old`.
+/// Replaces the member `old` with the joining member `new`, which inherits its subscription, target
+/// assignment and partitions.
 pub(in crate::coordinator) fn replace(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,

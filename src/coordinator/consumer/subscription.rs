@@ -1,4 +1,4 @@
-//! What a member subscribes to, as its heartbeats change it.
+//! Updates a member's subscription from its heartbeats.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
@@ -17,19 +17,18 @@ use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
 use crate::types::{Timestamp, TopicName};
 
-/// Patterns of a group are matched with new topics at most that often.
+/// The minimum interval between two refreshes of a group's regular expressions.
 const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
 
-/// Whether a heartbeat has changed what its member subscribes to.
+/// Whether a request changed its member's subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::coordinator) enum Subscribed {
-    /// To the same.
     AsBefore,
-    /// To something else.
     Anew,
 }
 
-/// True if a heartbeat with `pattern`, or a join, may compile and match patterns at the time `now`.
+/// True if a heartbeat with `pattern`, or a JoinGroup, may compile and match regular expressions at
+/// time `now`.
 pub(in crate::coordinator) fn may_match_patterns(
     shard: &Groups,
     hard: &GroupsHard,
@@ -47,7 +46,8 @@ pub(in crate::coordinator) fn may_match_patterns(
         || group.is_some_and(|group| are_patterns_due(shard, group, now))
 }
 
-/// Refuses a pattern that is invalid or too costly. One that a member has already is not checked again.
+/// Rejects a regular expression that is invalid or too expensive. One that a member already
+/// subscribes to is not checked again.
 pub(super) fn check_pattern(
     shard: &mut Groups,
     image: &Image,
@@ -65,7 +65,8 @@ pub(super) fn check_pattern(
     Ok(())
 }
 
-/// Takes over what the heartbeat says, and begins a new epoch if that, or what has become of the topics, needs one.
+/// Applies the heartbeat to the member's metadata, and bumps the group epoch if the subscription or
+/// the topics changed.
 pub(super) fn update(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -87,16 +88,17 @@ pub(super) fn update(
     take_over(shard, turn, group, visitor.id(), change)
 }
 
-/// A subscription before and after.
+/// A member's metadata before and after a request.
 #[derive(Debug)]
 pub(in crate::coordinator) struct Change {
-    /// The member was there before.
+    /// False for a new member.
     pub(in crate::coordinator) is_known: bool,
     pub(in crate::coordinator) before: ConsumerMemberValue,
     pub(in crate::coordinator) after: ConsumerMemberValue,
 }
 
-/// Writes the member down, then what follows from it.
+/// Writes the member's metadata, resolves a new regular expression, and bumps the group epoch if
+/// needed.
 pub(in crate::coordinator) fn take_over(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -133,7 +135,8 @@ pub(in crate::coordinator) fn take_over(
     if names_changed || pattern_changed { Subscribed::Anew } else { Subscribed::AsBefore }
 }
 
-/// Drops what only this member's old pattern matched, and matches its new one unless another member has it too.
+/// Deletes the old regular expression if it is now unused, and resolves the new one unless it is
+/// already resolved.
 fn follow(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -149,8 +152,8 @@ fn follow(
     epoch::resolve(shard, turn, group, unresolved);
 }
 
-/// What a heartbeat does for its group whatever it says: matches patterns with new topics, and looks whether subscribed
-/// topics have changed. Costs nothing unless one of them is due.
+/// Periodic work that any heartbeat does for its group: refreshes regular expressions and the
+/// metadata hash. Costs nothing unless one of them is due.
 fn maintain(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     let matched_anew = match patterns_due(shard, turn, id) {
         Some(patterns) => epoch::resolve(shard, turn, id, patterns),
@@ -161,14 +164,15 @@ fn maintain(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     }
 }
 
-/// All patterns of the group, if it is time to match them.
+/// All regular expressions of the group, if they are due for a refresh.
 fn patterns_due(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Vec<String>> {
     let group = consumer_group(turn.hard(), id.as_str())?;
     let is_due = are_patterns_due(shard, group, turn.now.wall);
     is_due.then(|| group.patterns().map(str::to_owned).collect())
 }
 
-/// True if some patterns were never matched, topics have changed, or it was long ago.
+/// True if an expression is unresolved, topics have changed, or the refresh interval has passed;
+/// but never within the minimum interval.
 fn are_patterns_due(shard: &Groups, group: &ConsumerGroup, now: Timestamp) -> bool {
     let last = group.resolved.values().next();
     let last_ms = last.map_or(i64::MIN, |last| last.timestamp.get());
@@ -181,7 +185,7 @@ fn are_patterns_due(shard: &Groups, group: &ConsumerGroup, now: Timestamp) -> bo
         || now.get() > last_ms.saturating_add(interval_ms)
 }
 
-/// The assignor of the next target.
+/// The assignor for the next target assignment.
 fn preferred_assignor(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> Option<String> {
     let known = &shard.settings.consumer_assignors;
     let group = consumer_group(turn.hard(), group.as_str());
@@ -189,7 +193,7 @@ fn preferred_assignor(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> 
     preferred.or(known.first().map(String::as_str)).map(str::to_owned)
 }
 
-/// True if the heartbeat says nothing new, as most do.
+/// True if the heartbeat changes none of the member's metadata, which is the common case.
 fn says_the_same(known: &ConsumerMemberValue, call: &Call<ConsumerGroupHeartbeatRequest>) -> bool {
     let (request, client) = (&call.request, &call.client);
     let same = |said: Option<&str>, known: Option<&str>| said.is_none() || said == known;
@@ -208,7 +212,8 @@ fn says_the_same(known: &ConsumerMemberValue, call: &Call<ConsumerGroupHeartbeat
         })
 }
 
-/// The subscription with what the heartbeat says of it. A member that speaks this protocol is no classic one any more.
+/// The member's metadata, updated from the heartbeat. A classic member that sends one stops being
+/// classic.
 fn heard(
     before: &ConsumerMemberValue,
     call: &Call<ConsumerGroupHeartbeatRequest>,
@@ -241,7 +246,8 @@ fn heard(
     }
 }
 
-/// Names in order, each once. What cannot be the name of a topic is left out: it never becomes one.
+/// Sorts and deduplicates topic names. Invalid names are dropped, since no topic can ever have
+/// them.
 pub(in crate::coordinator) fn topic_names<'a>(
     names: impl Iterator<Item = &'a str>,
 ) -> Vec<TopicName> {

@@ -1,4 +1,5 @@
-//! The target assignment: made anew when the group's epoch has outrun it (Kafka's `TargetAssignmentBuilder`).
+//! Computes a new target assignment when the group epoch is ahead of the assignment epoch (Kafka's
+//! `TargetAssignmentBuilder`).
 
 use super::assignor::{self, AssignedTopic, Assignor, Problem, Subscriber, Subscriptions};
 use super::group_config;
@@ -10,8 +11,9 @@ use crate::coordinator::{GroupId, MemberId};
 use crate::metadata::Image;
 use crate::types::TopicName;
 
-/// Makes the target of the group's epoch, unless the last one is too young for it: members then go on towards that one, and
-/// a later heartbeat makes the next. The same holds for a target with more partitions while there is no memory for it.
+/// Computes the target assignment for the group epoch. It is postponed to a later heartbeat if the
+/// assignment interval has not passed, or if it has more partitions and the memory pool is full.
+/// Members keep reconciling to the previous target meanwhile.
 pub(in crate::coordinator) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
     if group.target.epoch >= group.epoch {
@@ -35,20 +37,21 @@ pub(in crate::coordinator) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, i
     turn.write(GroupRecord::TargetAssignment { group: id.clone(), value: Some(value) });
 }
 
-/// Kafka's `group.consumer.assignment.interval.ms`: many members that come at once cost few targets.
+/// Applies `group.consumer.assignment.interval.ms`, which limits the number of assignments when
+/// many members join at once.
 fn is_due(group: &ConsumerGroup, interval_ms: i64, now_ms: i64) -> bool {
     let made_at_ms = group.target.made_at.get();
     made_at_ms <= 0 || interval_ms == 0 || now_ms >= made_at_ms.saturating_add(interval_ms)
 }
 
-/// True if the subscribed topics have more partitions than the last target.
+/// True if the subscribed topics have more partitions than the previous target assignment.
 fn gains_partitions(image: &Image, group: &ConsumerGroup) -> bool {
     let topics = group.topics().filter_map(|(name, _)| image.topic(name.as_str()));
     let subscribed: usize = topics.map(|topic| topic.partitions.len()).sum();
     subscribed > group.target.members.values().map(Vec::len).sum()
 }
 
-/// Members whose target is another one than before.
+/// Runs the assignor and returns the members whose target changed.
 fn changes(
     settings: &GroupSettings,
     image: &Image,
@@ -66,14 +69,14 @@ fn changes(
         .collect()
 }
 
-/// What most members ask for, else the first of `group.consumer.assignors`.
+/// The assignor that most members request, or else the first in `group.consumer.assignors`.
 fn assignor(settings: &GroupSettings, group: &ConsumerGroup) -> Assignor {
     let known = &settings.consumer_assignors;
     let name = group.preferred_assignor(known).or(known.first().map(String::as_str));
     name.and_then(Assignor::named).unwrap_or(Assignor::Uniform)
 }
 
-/// Subscribed topics that exist, in the order of their ids.
+/// The subscribed topics that exist, sorted by id.
 fn existing_topics(image: &Image, group: &ConsumerGroup) -> Vec<(AssignedTopic, TopicName)> {
     let exists = |(name, _): (&TopicName, _)| {
         let topic = image.topic(name.as_str())?;
@@ -103,7 +106,7 @@ fn problem<'a>(
     Problem { members: members.collect(), subscriptions, topics }
 }
 
-/// For each member the indices of its topics, in rising order.
+/// The topic indices of each member, in ascending order.
 fn indices(image: &Image, group: &ConsumerGroup, topics: &[AssignedTopic]) -> Vec<Vec<usize>> {
     let index = |name: &TopicName| {
         let id = image.topic(name.as_str())?.id;

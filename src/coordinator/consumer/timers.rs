@@ -1,4 +1,4 @@
-//! Deadlines of members.
+//! The session, rebalance, join and sync timeouts of consumer group members.
 
 use super::limits_of;
 use crate::coordinator::group_state::consumer::member::MemberState;
@@ -29,7 +29,7 @@ fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
     })
 }
 
-/// After a load every member has a whole session time-out to be heard of.
+/// Starts the timers after a load. Every member gets a full session timeout.
 pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     for (group, id) in all_members(turn) {
         let Some(known) = consumer_group(turn.hard(), group.as_str()) else { continue };
@@ -83,7 +83,7 @@ pub(super) fn stop_rebalance(turn: &mut GroupTurn<'_>, group: &GroupId, member: 
     ));
 }
 
-/// A member that was told to join again has that long from the first time it was told.
+/// Starts the time that a classic member has to rejoin, unless it is already running.
 pub(in crate::coordinator) fn start_join_if_none(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -104,7 +104,7 @@ pub(in crate::coordinator) fn stop_join(
     turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Join(member.clone())));
 }
 
-/// A member that has joined must ask for its assignment.
+/// Starts the time that a classic member has to send SyncGroup after joining.
 pub(in crate::coordinator) fn start_sync(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -123,7 +123,7 @@ pub(in crate::coordinator) fn stop_sync(
     turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Sync(member.clone())));
 }
 
-/// Forgets all deadlines of a member.
+/// Cancels all timers of a member.
 pub(in crate::coordinator) fn stop(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
     for timer in [
         ConsumerTimer::Session(member.clone()),

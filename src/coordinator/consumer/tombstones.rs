@@ -1,10 +1,10 @@
-//! The end of a group in the log.
+//! Deletes a consumer group from the log.
 
 use crate::coordinator::group_state::{GroupTurn, consumer_group};
 use crate::coordinator::records::GroupRecord;
 use crate::coordinator::{GroupId, MemberId};
 
-/// Tombstones for everything that is known of a group, in Kafka's order.
+/// Writes a tombstone for every record of the group, in Kafka's order.
 pub(in crate::coordinator) fn write(turn: &mut GroupTurn<'_>, id: &GroupId) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
     let members: Vec<MemberId> = group.members().map(|(id, _)| id.clone()).collect();

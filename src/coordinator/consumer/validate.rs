@@ -1,4 +1,5 @@
-//! Whether ConsumerGroupHeartbeat says what it must, whatever the group (Kafka's `GroupCoordinatorService`).
+//! Validates the fields of a ConsumerGroupHeartbeat without looking at the group (Kafka's
+//! `GroupCoordinatorService`).
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
@@ -8,7 +9,7 @@ use crate::coordinator::group_state::consumer::member::{
 };
 use crate::coordinator::group_state::{Call, GroupSettings};
 
-/// Since that version members make their ids themselves.
+/// From this version on, clients generate their own member ids.
 const CLIENT_MADE_IDS_SINCE: i16 = 1;
 
 pub(super) fn check(
@@ -74,7 +75,7 @@ fn require(holds: bool, otherwise: &'static str) -> Result<(), HeartbeatError> {
     if holds { Ok(()) } else { Err(HeartbeatError::InvalidRequest(otherwise)) }
 }
 
-/// Kafka trims: blanks alone are empty.
+/// As in Kafka, a string of only whitespace counts as empty.
 fn is_blank(name: &str) -> bool {
     name.trim().is_empty()
 }

@@ -1,4 +1,4 @@
-//! What front ends ask of groups. Requests and answers are the protocol's own messages.
+//! The commands and responses of the group coordinator, which wrap Kafka protocol messages.
 
 use std::sync::Arc;
 
@@ -20,27 +20,27 @@ use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, TransactionalId};
 use crate::types::{Marker, ProducerId, ProducerIdAndEpoch, TransactionVersion, Uuid};
 
-/// A request of a client.
+/// A client request with its context.
 #[derive(Debug)]
 pub struct Call<R> {
-    /// Version of the API that it came in: some rules depend on it.
+    /// The API version of the request, on which some rules depend.
     pub version: i16,
-    /// Who asks.
     pub client: Client,
-    /// What it says. Its strings and bytes are slices of the request's frame: copy what is kept.
+    /// The request body. Its strings and bytes are slices of the request frame, so copy whatever is
+    /// retained.
     pub request: R,
 }
 
-/// Who asks.
+/// The client that sent a request.
 #[derive(Clone, Debug)]
 pub struct Client {
     /// `client.id`.
     pub id: Arc<str>,
-    /// Its address as Kafka writes it, `/127.0.0.1`.
+    /// The client's address in Kafka's format, such as `/127.0.0.1`.
     pub host: Arc<str>,
 }
 
-/// One command to a shard.
+/// A command to a shard of the group coordinator.
 #[derive(Debug)]
 pub enum GroupCommand {
     /// JoinGroup.
@@ -53,56 +53,54 @@ pub enum GroupCommand {
     Leave(Call<LeaveGroupRequest>),
     /// ConsumerGroupHeartbeat (KIP-848).
     ConsumerHeartbeat(Call<ConsumerGroupHeartbeatRequest>),
-    /// OffsetCommit. Partitions that do not exist have been taken out by the caller, and topic ids are set where known.
+    /// OffsetCommit. The caller has removed unknown partitions and set the topic ids that it knows.
     CommitOffsets(Call<OffsetCommitRequest>),
-    /// TxnOffsetCommit. Partitions that do not exist have been taken out by the caller.
+    /// TxnOffsetCommit. The caller has removed unknown partitions.
     CommitInTransaction(Call<TxnOffsetCommitRequest>),
-    /// What came of [`VerifyTransaction`].
+    /// The result of a [`VerifyTransaction`] effect.
     TransactionVerified {
-        /// As in the errand.
+        /// The id of the effect, [`VerifyTransaction::errand`].
         errand: Uuid,
-        /// As in the errand.
         producer: ProducerId,
-        /// Whether the shard is part of the producer's open transaction.
+        /// `Ok` if this shard's partition is part of the producer's open transaction.
         verdict: Result<(), TransactionError>,
     },
-    /// A transaction that may have offsets in this shard ends.
+    /// WriteTxnMarkers: ends a transaction that may have offsets in this shard.
     EndTransaction(Marker),
     /// OffsetFetch for one group of the request.
     FetchOffsets {
-        /// Version of the API.
+        /// The API version of the request.
         version: i16,
-        /// The group and what of it.
+        /// The group and the partitions to fetch.
         group: OffsetFetchRequestGroup,
-        /// Offsets of open transactions make a partition unstable.
+        /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
         require_stable: bool,
     },
-    /// OffsetDelete. Partitions that do not exist have been taken out by the caller.
+    /// OffsetDelete. The caller has removed unknown partitions.
     DeleteOffsets(OffsetDeleteRequest),
     /// DeleteGroups for one group.
     DeleteGroup(GroupId),
     /// DescribeGroups for one group.
     DescribeClassic {
-        /// Version of the API.
+        /// The API version of the request.
         version: i16,
-        /// Which one.
         group: GroupId,
     },
     /// ConsumerGroupDescribe for one group.
     DescribeConsumer(GroupId),
-    /// ListGroups: the groups of this shard.
+    /// ListGroups for the groups of this shard.
     List {
-        /// Lower-case names of states; empty for all.
+        /// Lower-case state names; empty matches all states.
         states: Vec<String>,
-        /// Lower-case names of types; empty for all.
+        /// Lower-case type names; empty matches all types.
         types: Vec<String>,
     },
-    /// Every group of this shard with its members and offsets, for metrics.
+    /// Lists every group of this shard with its member count and offsets, for metrics.
     Overview,
 }
 
 impl GroupCommand {
-    /// The group that the command is about, if it is about one.
+    /// The group that the command addresses, if any.
     pub(crate) fn group_id(&self) -> Option<StrBytes> {
         let id = match self {
             Self::Join(call) => &call.request.group_id,
@@ -126,9 +124,9 @@ impl GroupCommand {
     }
 }
 
-/// What a shard answers: the variant of the command's name.
+/// The response to the [`GroupCommand`] of the same name.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "each is the answer of the API that the command is named after")]
+#[expect(missing_docs, reason = "each variant is the response to the command of the same name")]
 pub enum GroupReply {
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
@@ -148,47 +146,45 @@ pub enum GroupReply {
     Overview(Vec<GroupOverview>),
 }
 
-/// What a shard of groups has others do.
+/// Work that a shard of groups delegates to the broker.
 #[derive(Clone, Debug)]
 pub enum GroupErrand {
-    /// Asks the coordinator of transactions; answered by [`GroupCommand::TransactionVerified`].
+    /// Calls the transaction coordinator. The result returns as
+    /// [`GroupCommand::TransactionVerified`].
     VerifyTransaction(VerifyTransaction),
 }
 
-/// Is this shard part of a producer's open transaction?
+/// A request to verify that this shard's partition is part of a producer's open transaction.
 #[derive(Clone, Debug)]
 pub struct VerifyTransaction {
-    /// Names the errand; no two of all lives of a shard are the same.
+    /// The id of this effect. It is random, so it stays unique when the shard is reloaded.
     pub errand: Uuid,
-    /// The producer's name.
     pub transactional_id: TransactionalId,
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
-    /// In version 2 the shard becomes part of the transaction by this.
+    /// Under transaction version 2, verification also adds the partition to the transaction.
     pub version: TransactionVersion,
 }
 
-/// Why a marker is not taken.
+/// Why a transaction marker is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MarkerError {
     /// INVALID_PRODUCER_EPOCH.
-    #[error("the producer has a newer epoch here")]
+    #[error("the marker's producer epoch is stale")]
     ProducerEpoch,
     /// TRANSACTION_COORDINATOR_FENCED.
-    #[error("the partition has heard of a newer coordinator")]
+    #[error("the marker's coordinator epoch is stale")]
     CoordinatorFenced,
 }
 
-/// A group as metrics show it.
+/// A snapshot of a group for metrics.
 #[derive(Clone, Debug)]
 pub struct GroupOverview {
-    /// Its name.
     pub group: GroupId,
     /// `classic` or `consumer`.
     pub group_type: &'static str,
-    /// State as ListGroups names it.
+    /// The state name used by ListGroups.
     pub state: &'static str,
-    /// Members.
+    /// The number of members.
     pub members: usize,
     /// Committed offsets.
     pub offsets: Vec<(crate::types::TopicPartition, crate::types::Offset)>,

@@ -1,8 +1,8 @@
-//! Groups without members are kept packed, and unpacked while a command or a timer works on them.
+//! Empty groups are stored packed, and unpacked while a command or timer operates on them.
 //!
-//! Packing changes the representation, never the meaning, of the hard state. It also happens in
-//! `apply`, so that loading a shard takes no more memory than serving it. The group that was used
-//! last stays unpacked until another one is used.
+//! Packing changes the representation of the hard state, never its meaning. It also happens during
+//! replay, so loading a shard needs no more memory than running it. The most recently used group
+//! stays unpacked until another group is used.
 
 use super::classic::group::ClassicGroup;
 use super::classic::restore::restored;
@@ -16,16 +16,16 @@ use crate::types::Timestamp;
 const CLASSIC: usize = 0;
 const CONSUMER: usize = 1;
 
-/// What listings and expiry need to know of a packed group.
+/// The fields of a packed group that listing and offset expiration read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IdleGroup<'a> {
     pub(crate) kind: GroupKind,
     pub(crate) protocol_type: &'a str,
-    /// When the last member of a classic group left; negative if that is not known.
+    /// When the last member of a classic group left; negative if unknown.
     pub(crate) empty_since: Timestamp,
 }
 
-/// Runs `work` while the group `id`, if there is one, is unpacked.
+/// Runs `work` with the group `id` unpacked, if it exists.
 pub(crate) fn with_group<T>(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -45,7 +45,7 @@ pub(crate) fn with_group<T>(
     result
 }
 
-/// An empty group was unpacked: it gets its soft state back.
+/// Rebuilds the soft state of a classic group that was just unpacked.
 fn restore_if_missing(shard: &mut Groups, hard: &GroupsHard, id: &GroupId) {
     if let Some(HardGroup::Classic(value)) = hard.groups.get(id)
         && !shard.classic.contains_key(id)
@@ -54,7 +54,8 @@ fn restore_if_missing(shard: &mut Groups, hard: &GroupsHard, id: &GroupId) {
     }
 }
 
-/// The group is packed or deleted. Members that no record has yet keep a classic group alive.
+/// Drops the soft state of a group that was packed or deleted. A classic group is kept if it has
+/// members that are not in its record yet.
 fn drop_soft_state(shard: &mut Groups, id: &GroupId) {
     shard.consumer.remove(id);
     if shard.classic.get(id).is_some_and(ClassicGroup::is_idle) {
@@ -66,8 +67,8 @@ fn drop_soft_state(shard: &mut Groups, id: &GroupId) {
 }
 
 impl GroupsHard {
-    /// Makes `id` the group that was used last: packs the previous one if it is empty, and unpacks
-    /// this one if it is packed.
+    /// Makes `id` the most recently used group: packs the previous one if it is empty, and unpacks
+    /// `id` if it is packed.
     pub(crate) fn unpack(&mut self, id: &GroupId) {
         if self.last_used.as_ref() == Some(id) {
             return;
@@ -100,7 +101,7 @@ impl<'a> IdleGroup<'a> {
     }
 }
 
-/// `None` for a group that is not empty.
+/// Returns `None` if the group is not empty.
 fn pack(group: &HardGroup) -> Option<Packer> {
     let mut packer = Packer::default();
     match group {

@@ -1,23 +1,23 @@
-//! What kind of group there is under a name, and what all kinds can be asked.
+//! The type of a group, and the queries that all types support.
 
 use super::consumer::group::ConsumerGroup;
 use super::{Groups, GroupsHard, HardGroup, consumer_group};
 use crate::coordinator::GroupId;
 use crate::types::TopicName;
 
-/// What kind of group there is under a name.
+/// The type of the group that has a given id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GroupKind {
-    /// With members of the classic protocol, now or before.
+    /// A group of the classic protocol.
     Classic,
-    /// With members of the new protocol, now or before.
+    /// A group of the consumer protocol (KIP-848).
     Consumer,
-    /// Only offsets, of consumers that assign partitions to themselves.
+    /// A group that has only offsets, committed by consumers that assign partitions manually.
     Simple,
 }
 
 impl GroupKind {
-    /// The kind of a group that is not packed; `None` if there is no such group.
+    /// The type of an unpacked group, or `None` if the group does not exist.
     pub(crate) fn of(shard: &Groups, hard: &GroupsHard, group: &str) -> Option<Self> {
         match hard.groups.get(group) {
             Some(HardGroup::Consumer(_)) => Some(Self::Consumer),
@@ -28,7 +28,7 @@ impl GroupKind {
         }
     }
 
-    /// Type of the group as ListGroups names it.
+    /// The type name used by ListGroups.
     pub(crate) fn group_type(self) -> &'static str {
         match self {
             Self::Classic | Self::Simple => "classic",
@@ -36,7 +36,7 @@ impl GroupKind {
         }
     }
 
-    /// State of the group as ListGroups names it.
+    /// The state name used by ListGroups.
     pub(crate) fn state(self, shard: &Groups, hard: &GroupsHard, group: &GroupId) -> &'static str {
         match self {
             Self::Classic => shard.classic.get(group).map_or("Dead", |group| group.state.name()),
@@ -47,7 +47,6 @@ impl GroupKind {
         }
     }
 
-    /// Number of members.
     pub(crate) fn members(self, shard: &Groups, hard: &GroupsHard, group: &GroupId) -> usize {
         match self {
             Self::Classic => shard.classic.get(group).map_or(0, |group| group.members().len()),
@@ -58,7 +57,8 @@ impl GroupKind {
         }
     }
 
-    /// True if a live member of the group subscribes to the topic: its offsets can neither be deleted nor expire.
+    /// True if a member subscribes to `topic`, in which case the topic's offsets can neither be
+    /// deleted nor expire.
     pub(crate) fn is_subscribed(
         self,
         shard: &Groups,

@@ -1,4 +1,4 @@
-//! All groups of a shard, packed or not, as ListGroups and metrics show them.
+//! Lists all groups of a shard, packed or not, for ListGroups and metrics.
 
 use std::ops::Deref;
 
@@ -10,7 +10,7 @@ use super::{GroupKind, GroupOverview, Groups, GroupsHard};
 use crate::coordinator::GroupId;
 use crate::types::TopicPartition;
 
-/// A group, borrowed from its shard.
+/// A summary of a group, borrowed from its shard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GroupSummary<'a> {
     pub(crate) id: &'a str,
@@ -20,7 +20,7 @@ pub(crate) struct GroupSummary<'a> {
     pub(crate) members: usize,
 }
 
-/// The filters of ListGroups. A name that is no state or type matches nothing.
+/// The filters of ListGroups. An unknown state or type matches nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupFilter {
     states: Option<Vec<&'static str>>,
@@ -31,7 +31,7 @@ const STATES: [&str; 6] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling"];
 
 impl GroupFilter {
-    /// An empty list matches everything. Case and surrounding blanks are ignored.
+    /// An empty list matches everything. Case and surrounding whitespace are ignored.
     pub(crate) fn new<S: Deref<Target = str>>(states: &[S], types: &[S]) -> Self {
         let select = |wanted: &[S], known: &[&'static str]| {
             let is_wanted =
@@ -48,7 +48,7 @@ impl GroupFilter {
 }
 
 impl Groups {
-    /// Every group of the shard, once.
+    /// Iterates over every group of the shard exactly once.
     pub(crate) fn summaries<'a>(
         &'a self,
         hard: &'a GroupsHard,
@@ -65,7 +65,7 @@ impl Groups {
             .chain(simple.map(|id| GroupSummary::empty(id, GroupKind::Simple, "")))
     }
 
-    /// Groups of either protocol that are not packed, once each.
+    /// The ids of all unpacked classic and consumer groups, without duplicates.
     pub(crate) fn unpacked_ids<'a>(
         &'a self,
         hard: &'a GroupsHard,
@@ -73,7 +73,7 @@ impl Groups {
         hard.groups.keys().chain(self.classic.keys().filter(|id| !hard.groups.contains_key(*id)))
     }
 
-    /// False for a group that has nothing but offsets.
+    /// True if the group has metadata of its own, as opposed to only offsets.
     pub(crate) fn has_record(&self, hard: &GroupsHard, id: &str) -> bool {
         hard.groups.contains_key(id) || self.classic.contains_key(id) || hard.idle.contains(id)
     }
@@ -103,7 +103,7 @@ impl<'a> GroupSummary<'a> {
         Self { id, group_type: kind.group_type(), state: "Empty", protocol_type, members: 0 }
     }
 
-    /// Its row in a ListGroups response.
+    /// Converts the summary into an entry of a ListGroups response.
     pub(crate) fn listed(self) -> ListedGroup {
         let protocol_type = match self.protocol_type {
             "consumer" => StrBytes::from_static_str("consumer"),
@@ -116,7 +116,7 @@ impl<'a> GroupSummary<'a> {
             .with_group_type(StrBytes::from_static_str(self.group_type))
     }
 
-    /// A copy of it with its committed offsets.
+    /// Copies the summary together with the group's committed offsets.
     pub(crate) fn overview(self, hard: &GroupsHard) -> GroupOverview {
         let offsets = hard.offsets.of_group(self.id).map(|at| {
             (TopicPartition { topic: at.topic.clone(), partition: at.partition }, at.offset)

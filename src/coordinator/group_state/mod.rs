@@ -42,43 +42,42 @@ use super::records::ClassicGroupValue;
 use super::{Footprint, GroupId};
 use crate::observe::Metrics;
 
-/// At most how much larger a packed group and its offsets become when they are unpacked.
+/// An upper bound on the memory that unpacking one group and its offsets adds.
 pub(crate) const UNPACKED_GROUP_BYTES_MAX: usize = offsets::committed::PACKED_GROUP_BYTES_MAX;
 
-/// An entry of the map of groups.
+/// The size of an entry in the map of groups.
 const ENTRY_BYTES: usize = 48;
 
-/// A turn on a shard of groups.
+/// A turn on a shard of the group coordinator.
 pub type GroupTurn<'a> = Turn<'a, Groups>;
 
-/// Soft state of a shard, and its settings.
+/// The soft state and settings of a shard of the group coordinator.
 #[derive(Debug)]
 pub struct Groups {
-    /// The broker's settings.
     pub settings: Arc<GroupSettings>,
-    /// Where rebalances and what becomes of offsets are counted.
+    /// Counts rebalances and offset commits, deletions and expirations.
     pub metrics: Arc<Metrics>,
-    /// Groups of the classic protocol as they live: members that join, wait, are being assigned. There is one for each
-    /// [`HardGroup::Classic`], and one for each that has not finished its first rebalance.
+    /// The live state of classic groups, including rebalances in progress. There is an entry for
+    /// each [`HardGroup::Classic`] and for each group that has not completed its first rebalance.
     pub classic: HashMap<GroupId, ClassicGroup>,
-    /// What groups of the new protocol need beside their records.
+    /// The soft state of consumer groups.
     pub consumer: HashMap<GroupId, ConsumerSessions>,
-    /// The topics that groups of the new protocol have last been compared with.
+    /// The topics that consumer groups were last checked against.
     pub consumer_topics: SeenTopics,
-    /// How far the look for offsets that have expired has come.
+    /// The progress of the current offset expiration round.
     pub expiry: ExpiryRound,
-    /// What takes more than one turn to delete.
+    /// Deletions that span several turns.
     pub deletions: Deletions,
-    /// About how much memory `classic` takes.
+    /// The estimated memory used by `classic`.
     pub footprint: Footprint,
-    /// Producers that the shard's log would refuse, or whose transactions are open in it.
+    /// The producer state of the shard's log: epochs and open transactions.
     pub producers: KnownProducers,
-    /// Commits in transactions that nobody has vouched for yet.
+    /// Transactional offset commits that await verification by the transaction coordinator.
     pub verifications: Verifications,
 }
 
 impl Groups {
-    /// A shard that knows nothing yet.
+    /// Creates the soft state of an empty shard.
     pub fn new(settings: Arc<GroupSettings>, metrics: Arc<Metrics>) -> Self {
         Self {
             settings,
@@ -95,32 +94,33 @@ impl Groups {
     }
 }
 
-/// What the records of a shard add up to.
+/// The hard state of a shard of the group coordinator: the result of replaying its records.
 #[derive(Debug, Default)]
 pub struct GroupsHard {
-    /// Groups, except for empty ones that are packed. Changed by `GroupsHard::put` and its like only.
+    /// All groups except packed, empty ones. Modified only through `put`, `remove` and
+    /// `update_consumer_group`, which maintain `groups_bytes`.
     pub groups: HashMap<GroupId, HardGroup>,
-    /// Committed offsets; a group may have some without being in `groups`.
+    /// Committed offsets. A group can have offsets without an entry in `groups`.
     pub offsets: CommittedOffsets,
-    /// About how much memory `groups` takes.
+    /// The estimated memory used by `groups`.
     pub(crate) groups_bytes: usize,
-    /// Empty groups, see `idle`.
+    /// Packed empty groups; see the `idle` module.
     pub(crate) idle: PackedMap,
     /// The only group in `groups` that may be empty.
     last_used: Option<GroupId>,
 }
 
-/// A group as its records say.
+/// The persisted state of a group.
 #[derive(Debug)]
 pub enum HardGroup {
-    /// As after its last rebalance.
+    /// A classic group as of its last completed rebalance.
     Classic(ClassicGroupValue),
-    /// Of the new protocol.
+    /// A consumer group (KIP-848).
     Consumer(Box<ConsumerGroup>),
 }
 
 impl GroupsHard {
-    /// Adds a group, or puts it in the place of another.
+    /// Inserts or replaces a group.
     pub(crate) fn put(&mut self, id: &GroupId, group: HardGroup) {
         self.groups_bytes += group.bytes();
         match self.groups.insert(id.clone(), group) {
@@ -129,14 +129,13 @@ impl GroupsHard {
         }
     }
 
-    /// Removes a group.
     pub(crate) fn remove(&mut self, id: &GroupId) {
         if let Some(old) = self.groups.remove(id) {
             self.groups_bytes -= old.bytes() + name_bytes(id);
         }
     }
 
-    /// Changes a group of the new protocol, if there is one of the name.
+    /// Modifies the consumer group `id`, if it exists.
     pub(crate) fn change(&mut self, id: &GroupId, change: impl FnOnce(&mut ConsumerGroup)) {
         if let Some(HardGroup::Consumer(group)) = self.groups.get_mut(id) {
             self.groups_bytes -= group.footprint_bytes();
@@ -155,7 +154,7 @@ impl HardGroup {
     }
 }
 
-/// A group of this kind.
+/// Looks up an unpacked consumer group.
 pub(crate) fn consumer_group<'a>(hard: &'a GroupsHard, group: &str) -> Option<&'a ConsumerGroup> {
     match hard.groups.get(group)? {
         HardGroup::Consumer(group) => Some(group),
@@ -163,7 +162,7 @@ pub(crate) fn consumer_group<'a>(hard: &'a GroupsHard, group: &str) -> Option<&'
     }
 }
 
-/// What the name of a group takes, with its place in the map.
+/// The memory used by a group id and its map entry.
 pub(crate) fn name_bytes(id: &GroupId) -> usize {
     ENTRY_BYTES + id.as_str().len()
 }

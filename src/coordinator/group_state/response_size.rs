@@ -4,7 +4,8 @@ use kafka_protocol::ResponseError;
 
 use super::GroupTurn;
 
-/// POLICY_VIOLATION, which clients do not retry, if a reply of `bytes` about `group` is too large.
+/// Fails with `POLICY_VIOLATION`, which clients do not retry, if a response of `bytes` about
+/// `group` exceeds the limit.
 pub(crate) fn check_reply(
     turn: &GroupTurn<'_>,
     group: &str,
@@ -17,7 +18,7 @@ pub(crate) fn check_reply(
         ?group,
         bytes,
         limit,
-        "the response about a group is too large for the memory budget and is refused with POLICY_VIOLATION; raise highwater.memory.bytes"
+        "group response exceeds the memory budget; rejecting the request with POLICY_VIOLATION; raise highwater.memory.bytes"
     );
     Err(ResponseError::PolicyViolation)
 }

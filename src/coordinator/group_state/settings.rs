@@ -1,4 +1,4 @@
-//! Settings of groups (Kafka's `GroupCoordinatorConfig` and `GroupConfig`).
+//! Group coordinator settings (Kafka's `GroupCoordinatorConfig` and `GroupConfig`).
 
 use std::str::FromStr;
 
@@ -6,15 +6,15 @@ use crate::config::Layers;
 use crate::metadata::{ConfigResource, Image};
 use crate::types::BrokerId;
 
-/// How often Kafka's coordinator matches patterns against new topics at most (its internal
-/// `group.consumer.regex.refresh.interval.ms`).
+/// The interval at which subscribed regular expressions are resolved again even if no topic has
+/// changed (Kafka's internal `group.consumer.regex.refresh.interval.ms`).
 const REGEX_REFRESH_INTERVAL_MS: i32 = 600_000;
 
-/// Settings of the broker; a group's own (resource type GROUP) come from the image.
+/// Broker-level settings. Per-group overrides (resource type GROUP) come from the metadata image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as the settings")]
 pub struct GroupSettings {
-    /// Whose overrides count, of those in the image.
+    /// Selects the per-broker dynamic config in the metadata image.
     pub node_id: BrokerId,
     pub group_initial_rebalance_delay_ms: i32,
     pub group_min_session_timeout_ms: i32,
@@ -39,7 +39,8 @@ pub struct GroupSettings {
     pub consumer_migration: Migration,
 }
 
-/// `group.consumer.migration.policy`: which way a group may change its protocol with members in it.
+/// `group.consumer.migration.policy`: the directions in which a non-empty group may change its
+/// protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "named as in Kafka's ConsumerGroupMigrationPolicy")]
 pub enum Migration {
@@ -50,8 +51,8 @@ pub enum Migration {
 }
 
 impl GroupSettings {
-    /// The settings that the broker was started with. But for those that [`GroupSettings::assignment_interval_ms`] and its
-    /// like look up, nothing changes them while it runs.
+    /// Reads the static settings. Only those with an accessor that takes an [`Image`], such as
+    /// [`GroupSettings::assignment_interval_ms`], can change at runtime.
     pub fn of(node_id: BrokerId, layers: Layers<'_>) -> Self {
         let consumer = |name: &str| layers.int(&format!("group.consumer.{name}"));
         Self {
@@ -81,18 +82,18 @@ impl GroupSettings {
         }
     }
 
-    /// `group.consumer.assignment.interval.ms` as it is now: Kafka changes it while it runs.
+    /// The effective `group.consumer.assignment.interval.ms`, which is a dynamic config.
     pub fn assignment_interval_ms(&self, image: &Image) -> i32 {
         self.changed(image, "group.consumer.assignment.interval.ms")
             .unwrap_or(self.consumer_assignment_interval_ms)
     }
 
-    /// `producer.id.expiration.ms` as it is now.
+    /// The effective `producer.id.expiration.ms`, which is a dynamic config.
     pub fn producer_id_expiration_ms(&self, image: &Image) -> i64 {
         self.changed(image, "producer.id.expiration.ms").unwrap_or(self.producer_id_expiration_ms)
     }
 
-    /// What a setting of the broker was changed to.
+    /// The dynamic value of a broker config: per broker if set, else the cluster default.
     fn changed<T: FromStr>(&self, image: &Image, key: &str) -> Option<T> {
         let changed = |resource| image.overrides(&resource).get(key)?.trim().parse().ok();
         changed(ConfigResource::Broker(self.node_id))
@@ -111,19 +112,19 @@ fn migration(layers: Layers<'_>) -> Migration {
 }
 
 impl Migration {
-    /// True if a classic group may become one of the new protocol.
+    /// True if a classic group may be upgraded to a consumer group.
     pub fn upgrades(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }
 
-    /// True if a group of the new protocol may become a classic one.
+    /// True if a consumer group may be downgraded to a classic group.
     pub fn downgrades(self) -> bool {
         matches!(self, Self::Downgrade | Self::Bidirectional)
     }
 }
 
 impl Default for GroupSettings {
-    /// Kafka 4.4's, but for the first rebalance, which here waits for nobody.
+    /// The defaults of Kafka 4.4, except that the initial rebalance delay is 0.
     fn default() -> Self {
         Self {
             node_id: BrokerId::new(1),

@@ -2,43 +2,43 @@
 
 use crate::coordinator::{GroupId, MemberId};
 
-/// Timers of a shard of groups.
+/// Identifies a timer of the group coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GroupTimer {
-    /// Of a group of the classic protocol.
+    /// A timer of a classic group.
     Classic(GroupId, ClassicTimer),
-    /// Of a group of the new protocol.
+    /// A timer of a consumer group.
     Consumer(GroupId, ConsumerTimer),
-    /// The next look for offsets that have expired.
+    /// The next check for expired offsets.
     OffsetExpiry,
-    /// The next part of a deletion.
+    /// The next step of a deletion that spans several turns.
     Deletions,
-    /// The next look for producers that are silent.
+    /// The next check for expired producer state.
     ProducerExpiry,
 }
 
-/// Timers of a group.
+/// Identifies a timer of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ClassicTimer {
-    /// A member was not heard of.
+    /// The session timeout of a member.
     Session(MemberId),
-    /// A member that was given an id did not come back with it.
+    /// The time that a pending member has to join with its new id.
     Pending(MemberId),
-    /// Members did not join in time.
+    /// The end of the join phase: the rebalance timeout or the initial rebalance delay.
     Join,
-    /// Members did not ask for their assignment in time.
+    /// The time that members have to send SyncGroup.
     Sync,
 }
 
-/// Timers of a group.
+/// Identifies a timer of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ConsumerTimer {
-    /// A member was not heard of.
+    /// The session timeout of a member.
     Session(MemberId),
-    /// A member did not let its partitions go in time.
+    /// The time that a member has to revoke its partitions.
     Rebalance(MemberId),
-    /// A member of the classic protocol did not join again in time.
+    /// The time that a classic member has to rejoin.
     Join(MemberId),
-    /// A member of the classic protocol did not ask for its assignment in time.
+    /// The time that a classic member has to send SyncGroup.
     Sync(MemberId),
 }

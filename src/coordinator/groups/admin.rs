@@ -1,4 +1,4 @@
-//! Describing, listing and deleting groups, whatever their protocol.
+//! DescribeGroups, ConsumerGroupDescribe and ListGroups, for groups of every type.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -10,11 +10,12 @@ use crate::coordinator::group_state::GroupKind;
 use crate::coordinator::machine::Token;
 use crate::coordinator::{GroupId, classic, consumer};
 
-/// First version of DescribeGroups that says that there is no such group; before, it is a dead one.
+/// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND`. Older versions report an
+/// unknown group as `Dead`.
 const DESCRIBE_NOT_FOUND_FROM: i16 = 6;
 
-/// DescribeGroups: also an unknown group has an answer, which depends on the version.
-pub(in crate::coordinator) fn describe_classic(
+/// DescribeGroups. The response for an unknown group depends on the version.
+pub(super) fn describe_classic(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     version: i16,
@@ -47,7 +48,7 @@ fn not_classic(version: i16, group: &GroupId, why: &str) -> DescribedGroup {
 }
 
 /// ConsumerGroupDescribe.
-pub(in crate::coordinator) fn describe_consumer(
+pub(super) fn describe_consumer(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -70,8 +71,8 @@ fn not_consumer(group: &GroupId, why: &str) -> DescribedConsumerGroup {
         .with_error_message(Some(message(group, why)))
 }
 
-/// ListGroups. Names of states and types in the filters are lower-case; one that does not exist matches nothing.
-pub(in crate::coordinator) fn list(
+/// ListGroups. An unknown state or type in a filter matches nothing.
+pub(super) fn list(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     states: &[String],
@@ -84,8 +85,8 @@ pub(in crate::coordinator) fn list(
     turn.answer(token, GroupReply::List(listed));
 }
 
-/// Every group with all its offsets.
-pub(in crate::coordinator) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
+/// Responds with every group and its committed offsets, for metrics.
+pub(super) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
     let hard = turn.hard();
     let groups = shard.summaries(hard).map(|group| group.overview(hard)).collect();
     turn.answer(token, GroupReply::Overview(groups));

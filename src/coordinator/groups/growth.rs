@@ -1,17 +1,14 @@
-//! Which commands make a shard larger. They are refused while there is no memory for that; what is known goes on.
+//! Determines which commands would grow the state of a shard. They are rejected while the memory
+//! pool is full; existing groups, members and offsets keep working.
 
 use super::{GroupCommand, Groups, GroupsHard, HardGroup};
 use crate::coordinator::group_state::{classic, consumer};
 use crate::coordinator::offsets;
 
-pub(in crate::coordinator) fn grows(
-    shard: &Groups,
-    hard: &GroupsHard,
-    command: &GroupCommand,
-) -> bool {
-    use GroupCommand as Ask;
+pub(super) fn grows(shard: &Groups, hard: &GroupsHard, command: &GroupCommand) -> bool {
+    use GroupCommand as Command;
     match command {
-        Ask::Join(call) => match hard.groups.get(call.request.group_id.as_str()) {
+        Command::Join(call) => match hard.groups.get(call.request.group_id.as_str()) {
             Some(HardGroup::Consumer(group)) => {
                 consumer::footprint::join_grows(group, &call.request)
             }
@@ -20,30 +17,30 @@ pub(in crate::coordinator) fn grows(
                 &call.request,
             ),
         },
-        Ask::Sync(call) => classic::footprint::sync_grows(
+        Command::Sync(call) => classic::footprint::sync_grows(
             shard.classic.get(call.request.group_id.as_str()),
             &call.request,
         ),
-        Ask::ConsumerHeartbeat(call) => match hard.groups.get(call.request.group_id.as_str()) {
+        Command::ConsumerHeartbeat(call) => match hard.groups.get(call.request.group_id.as_str()) {
             Some(HardGroup::Consumer(group)) => {
                 consumer::footprint::heartbeat_grows(Some(group), &call.request)
             }
             _ => consumer::footprint::heartbeat_grows(None, &call.request),
         },
-        Ask::CommitOffsets(call) => offsets::commit_grows(&hard.offsets, &call.request),
-        Ask::CommitInTransaction(call) => {
+        Command::CommitOffsets(call) => offsets::commit_grows(&hard.offsets, &call.request),
+        Command::CommitInTransaction(call) => {
             offsets::transactional_commit_grows(&hard.offsets, &call.request)
         }
-        Ask::TransactionVerified { .. }
-        | Ask::EndTransaction(_)
-        | Ask::Heartbeat(_)
-        | Ask::Leave(_)
-        | Ask::FetchOffsets { .. }
-        | Ask::DeleteOffsets(_)
-        | Ask::DeleteGroup(_)
-        | Ask::DescribeClassic { .. }
-        | Ask::DescribeConsumer(_)
-        | Ask::List { .. }
-        | Ask::Overview => false,
+        Command::TransactionVerified { .. }
+        | Command::EndTransaction(_)
+        | Command::Heartbeat(_)
+        | Command::Leave(_)
+        | Command::FetchOffsets { .. }
+        | Command::DeleteOffsets(_)
+        | Command::DeleteGroup(_)
+        | Command::DescribeClassic { .. }
+        | Command::DescribeConsumer(_)
+        | Command::List { .. }
+        | Command::Overview => false,
     }
 }

@@ -1,7 +1,8 @@
-//! The state machine of a shard of `__consumer_offsets`: groups of both protocols and committed offsets.
+//! The group coordinator: the state machine of one `__consumer_offsets` partition (Kafka's
+//! `GroupCoordinatorShard`).
 //!
-//! This module only sends a command to the part that it is for. `classic` and `consumer` hold the rules of their protocol,
-//! `offsets` those of committed offsets.
+//! This is the top layer. It dispatches each command, timer and record to `classic`, `consumer`,
+//! `migration` or `offsets`, and re-exports the types of `group_state` that callers need.
 
 mod admin;
 mod consumer_heartbeat;
@@ -25,43 +26,45 @@ fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
 }
 
 impl Groups {
-    /// Carries out a command whose group is unpacked.
+    /// Executes a command. The group that it addresses must be unpacked.
     fn dispatch(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
-        use GroupCommand as Ask;
+        use GroupCommand as Command;
         match command {
-            Ask::Join(call) if is_consumer(turn, &call.request.group_id) => {
+            Command::Join(call) if is_consumer(turn, &call.request.group_id) => {
                 migration::join(self, turn, call, token);
             }
-            Ask::Join(call) => classic::join(self, turn, call, token),
-            Ask::Sync(call) if is_consumer(turn, &call.request.group_id) => {
+            Command::Join(call) => classic::join(self, turn, call, token),
+            Command::Sync(call) if is_consumer(turn, &call.request.group_id) => {
                 let reply = migration::sync(turn, &call);
                 turn.answer(token, reply);
             }
-            Ask::Sync(call) => classic::sync(self, turn, call, token),
-            Ask::Heartbeat(call) if is_consumer(turn, &call.request.group_id) => {
+            Command::Sync(call) => classic::sync(self, turn, call, token),
+            Command::Heartbeat(call) if is_consumer(turn, &call.request.group_id) => {
                 let reply = migration::heartbeat(turn, &call);
                 turn.answer(token, reply);
             }
-            Ask::Heartbeat(call) => classic::heartbeat(self, turn, call, token),
-            Ask::Leave(call) if is_consumer(turn, &call.request.group_id) => {
+            Command::Heartbeat(call) => classic::heartbeat(self, turn, call, token),
+            Command::Leave(call) if is_consumer(turn, &call.request.group_id) => {
                 let reply = migration::leave(self, turn, &call);
                 turn.answer(token, reply);
             }
-            Ask::Leave(call) => classic::leave(self, turn, call, token),
-            Ask::ConsumerHeartbeat(call) => consumer_heartbeat::handle(self, turn, &call, token),
-            Ask::CommitOffsets(call) => offsets::commit(self, turn, &call, token),
-            Ask::CommitInTransaction(call) => {
+            Command::Leave(call) => classic::leave(self, turn, call, token),
+            Command::ConsumerHeartbeat(call) => {
+                consumer_heartbeat::handle(self, turn, &call, token)
+            }
+            Command::CommitOffsets(call) => offsets::commit(self, turn, &call, token),
+            Command::CommitInTransaction(call) => {
                 offsets::commit_in_transaction(self, turn, call, token);
             }
-            Ask::TransactionVerified { errand, producer, verdict } => {
+            Command::TransactionVerified { errand, producer, verdict } => {
                 offsets::verified(self, turn, (producer, errand), verdict);
                 turn.answer(token, GroupReply::TransactionVerified);
             }
-            Ask::EndTransaction(marker) => {
+            Command::EndTransaction(marker) => {
                 let taken = offsets::end(self, turn, marker);
                 turn.answer(token, GroupReply::EndTransaction(taken));
             }
-            Ask::FetchOffsets { version, group, require_stable } => {
+            Command::FetchOffsets { version, group, require_stable } => {
                 offsets::fetch(
                     self,
                     turn,
@@ -69,14 +72,14 @@ impl Groups {
                     token,
                 );
             }
-            Ask::DeleteOffsets(request) => offsets::delete(self, turn, &request, token),
-            Ask::DeleteGroup(group) => offsets::delete_group(self, turn, &group, token),
-            Ask::DescribeClassic { version, group } => {
+            Command::DeleteOffsets(request) => offsets::delete(self, turn, &request, token),
+            Command::DeleteGroup(group) => offsets::delete_group(self, turn, &group, token),
+            Command::DescribeClassic { version, group } => {
                 admin::describe_classic(self, turn, version, &group, token);
             }
-            Ask::DescribeConsumer(group) => admin::describe_consumer(self, turn, &group, token),
-            Ask::List { states, types } => admin::list(self, turn, &states, &types, token),
-            Ask::Overview => admin::overview(self, turn, token),
+            Command::DescribeConsumer(group) => admin::describe_consumer(self, turn, &group, token),
+            Command::List { states, types } => admin::list(self, turn, &states, &types, token),
+            Command::Overview => admin::overview(self, turn, token),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Refuses records and replies that would be too large, before anything of them is copied.
+//! Rejects requests whose records would be too large, before any of their data is copied.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
@@ -7,11 +7,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::{GroupCommand, GroupReply, GroupTurn};
 use crate::coordinator::classic::responses;
 
-/// The response to a command that is too large.
-pub(in crate::coordinator) fn refusal(
-    turn: &GroupTurn<'_>,
-    command: &GroupCommand,
-) -> Option<GroupReply> {
+/// The error response for an oversized command, or `None` if its size is acceptable.
+pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<GroupReply> {
     let exceeded = |bytes| turn.exceeded_limit(bytes, |limits| limits.record_bytes_max);
     let error = ResponseError::MessageTooLarge;
     match command {
@@ -25,7 +22,7 @@ pub(in crate::coordinator) fn refusal(
         GroupCommand::ConsumerHeartbeat(call) => {
             let topics = call.request.subscribed_topic_names.iter().flatten();
             let limit = exceeded(topics.map(|topic| topic.len()).sum())?;
-            let message = format!("the subscription takes more than {limit} bytes");
+            let message = format!("the subscription exceeds the limit of {limit} bytes");
             let response = ConsumerGroupHeartbeatResponse::default()
                 .with_error_code(error.code())
                 .with_error_message(Some(StrBytes::from_string(message)));

@@ -1,6 +1,7 @@
-//! Requests of both protocols in every state that a group can be in: one that is refused changes nothing.
+//! Sends requests of both protocols to groups in every state, and checks that a rejected request
+//! changes nothing.
 //!
-//! What each of them is answered is held against Apache Kafka over a socket; here it is looked at what it leaves behind.
+//! The responses themselves are compared with Apache Kafka's by the differential suite.
 
 use std::sync::Arc;
 
@@ -32,11 +33,11 @@ use crate::coordinator::GroupId;
 use crate::coordinator::test_groups::Stepper;
 
 const GROUP: &str = "g";
-/// A topic that consumers read, and one that nobody reads.
+/// A subscribed topic, and one without subscribers.
 const READ: &str = "t";
 const UNREAD: &str = "u";
 
-/// Who a request says it is from.
+/// The identity that a request claims.
 #[derive(Clone, Debug)]
 struct Member {
     group: &'static str,
@@ -50,7 +51,7 @@ impl Member {
         Self { group: GROUP, id: id.to_owned(), instance: None, generation: 0 }
     }
 
-    /// It with one thing about it changed, with two, and as it is.
+    /// This identity, and variants with one or two fields changed.
     fn and_strangers(&self) -> Vec<Self> {
         let next = self.generation.saturating_add(1);
         let generations = [self.generation - 1, next, 0, -1, -2, -3, i32::MIN, i32::MAX];
@@ -147,9 +148,9 @@ impl Member {
             .with_topics(vec![topic])
     }
 
-    /// Requests in its name, most of them with something that is not in order besides.
+    /// Requests from this identity, most of them with another invalid field.
     fn requests(&self) -> Vec<GroupCommand> {
-        use GroupCommand as Ask;
+        use GroupCommand as Command;
         let joins = [
             self.join().with_session_timeout_ms(i32::MIN),
             self.join().with_session_timeout_ms(i32::MAX),
@@ -161,14 +162,14 @@ impl Member {
             self.join().with_protocols(protocols("range", b"\0\x03\x7f\xff\xff\xff")),
             self.join(),
         ];
-        let mut all: Vec<_> = joins.into_iter().map(|join| Ask::Join(call(9, join))).collect();
-        all.push(Ask::Sync(call(5, self.sync().with_protocol_name(Some(text("strange"))))));
-        all.push(Ask::Sync(call(5, self.sync().with_protocol_type(Some(text("connect"))))));
-        all.push(Ask::Sync(call(5, self.sync())));
-        all.push(Ask::Heartbeat(call(4, self.heartbeat())));
-        all.push(Ask::Leave(call(5, self.leave())));
+        let mut all: Vec<_> = joins.into_iter().map(|join| Command::Join(call(9, join))).collect();
+        all.push(Command::Sync(call(5, self.sync().with_protocol_name(Some(text("strange"))))));
+        all.push(Command::Sync(call(5, self.sync().with_protocol_type(Some(text("connect"))))));
+        all.push(Command::Sync(call(5, self.sync())));
+        all.push(Command::Heartbeat(call(4, self.heartbeat())));
+        all.push(Command::Leave(call(5, self.leave())));
         for metadata in ["", &"m".repeat(5_000)] {
-            all.push(Ask::CommitOffsets(call(9, self.commit(metadata))));
+            all.push(Command::CommitOffsets(call(9, self.commit(metadata))));
         }
         let heartbeats = [
             self.consumer_heartbeat().with_rack_id(Some(text(""))),
@@ -181,7 +182,7 @@ impl Member {
             self.consumer_join().with_topic_partitions(Some(vec![TopicPartitions::default()])),
             self.consumer_join(),
         ];
-        all.extend(heartbeats.into_iter().map(|beat| Ask::ConsumerHeartbeat(call(1, beat))));
+        all.extend(heartbeats.into_iter().map(|beat| Command::ConsumerHeartbeat(call(1, beat))));
         all.push(self.fetch());
         all
     }
@@ -199,14 +200,14 @@ impl Member {
     }
 }
 
-/// Requests about groups that are in no one's name.
+/// Admin requests, which name no member.
 fn requests_of_nobody() -> Vec<GroupCommand> {
-    use GroupCommand as Ask;
+    use GroupCommand as Command;
     let mut all = Vec::new();
     for group in ["", " ", GROUP, "no such group"] {
-        all.push(Ask::DeleteGroup(GroupId::new(group)));
-        all.push(Ask::DescribeConsumer(GroupId::new(group)));
-        all.push(Ask::DescribeClassic { version: 6, group: GroupId::new(group) });
+        all.push(Command::DeleteGroup(GroupId::new(group)));
+        all.push(Command::DescribeConsumer(GroupId::new(group)));
+        all.push(Command::DescribeClassic { version: 6, group: GroupId::new(group) });
         for topic in [READ, UNREAD, ""] {
             let partition = OffsetDeleteRequestPartition::default().with_partition_index(-1);
             let topic = OffsetDeleteRequestTopic::default()
@@ -215,19 +216,19 @@ fn requests_of_nobody() -> Vec<GroupCommand> {
             let request = OffsetDeleteRequest::default()
                 .with_group_id(text(group).into())
                 .with_topics(vec![topic]);
-            all.push(Ask::DeleteOffsets(request));
+            all.push(Command::DeleteOffsets(request));
         }
     }
     let states = vec!["nonsense".to_owned(), String::new()];
-    all.push(Ask::List { states: states.clone(), types: Vec::new() });
-    all.push(Ask::List { states: Vec::new(), types: states });
+    all.push(Command::List { states: states.clone(), types: Vec::new() });
+    all.push(Command::List { states: Vec::new(), types: states });
     all
 }
 
-/// Brings a new shard into a state and names a member of the group.
+/// Puts a new shard into some state and returns a member of the group.
 type Making = fn(&mut Stepper) -> Member;
 
-/// States of a group.
+/// The group states under test.
 const STATES: [(&str, Making); 13] = [
     ("nobody", |_| Member::new("stranger")),
     ("simple", simple),
@@ -262,10 +263,11 @@ fn a_request_that_is_refused_leaves_nothing_behind() {
             let token = stepper.send(command);
             match stepper.take(token).as_ref().and_then(refusal) {
                 Some(error) => {
-                    assert_eq!(stepper.state(), before, "{asked} is refused with {error:?}");
+                    assert_eq!(stepper.state(), before, "{asked} was rejected with {error:?}");
                     refusals.insert(error.code());
                 }
-                // What is in order, or is to wait, may change the group: the next one finds it as it was.
+                // An accepted or pending request may change the group, so start the next one from a
+                // fresh shard.
                 None => {
                     stepper = fresh().0;
                     before = stepper.state();
@@ -273,7 +275,7 @@ fn a_request_that_is_refused_leaves_nothing_behind() {
             }
         }
     }
-    // A member that is pending and joins as a static one is refused with -1 by Kafka too.
+    // Kafka also returns -1 to a pending member that joins as a static one.
     let seen: Vec<i16> = refusals.into_iter().collect();
     assert_eq!(seen, [-1, 12, 22, 23, 24, 25, 26, 42, 68, 69, 82, 86, 110, 111, 112, 113, 128]);
 }
@@ -283,7 +285,8 @@ fn requests(member: &Member) -> Vec<GroupCommand> {
     members.iter().flat_map(Member::requests).chain(requests_of_nobody()).collect()
 }
 
-/// The error, if a reply says nothing else. Members are told to join again, or given an id to join with, by errors too.
+/// The error code, if the response consists only of a rejection. `REBALANCE_IN_PROGRESS` and
+/// `MEMBER_ID_REQUIRED` are protocol steps, not rejections.
 fn refusal(reply: &GroupReply) -> Option<ResponseError> {
     let codes: Vec<i16> = match reply {
         GroupReply::Join(answer) => vec![answer.error_code],
@@ -362,7 +365,7 @@ fn empty(stepper: &mut Stepper) -> Member {
     member
 }
 
-/// Another one has joined, and waits.
+/// A second member has joined and awaits its response.
 fn preparing(stepper: &mut Stepper) -> Member {
     let member = stable(stepper, None);
     let other = Member::new(&new_member_id(stepper));
@@ -371,7 +374,7 @@ fn preparing(stepper: &mut Stepper) -> Member {
     member
 }
 
-/// The one who is fenced.
+/// Returns the fenced member.
 fn replaced(stepper: &mut Stepper) -> Member {
     let old = stable(stepper, Some("i"));
     let restarted = Member { id: String::new(), ..old.clone() };
@@ -398,7 +401,7 @@ fn away(stepper: &mut Stepper) -> Member {
     member
 }
 
-/// A member of the classic protocol in a group of the new one.
+/// A classic member of a consumer group.
 fn mixed(stepper: &mut Stepper) -> Member {
     consumer(stepper, None);
     joined(stepper, None)

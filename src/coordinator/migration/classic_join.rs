@@ -1,14 +1,15 @@
-//! JoinGroup of a member of the classic protocol in a group of the new one.
+//! JoinGroup from a classic member of a consumer group.
 //!
-//! Such a member is one like any other; its join is what a heartbeat is for those: it says what it owns, is taken as far as
-//! it can go, and then asks for what it was given with SyncGroup. The generation is its epoch.
+//! For a classic member, JoinGroup plays the role of ConsumerGroupHeartbeat: it reports the owned
+//! partitions and advances reconciliation. The member then fetches its assignment with SyncGroup.
+//! Its generation id is its member epoch.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::consumer_protocol::{self, Subscription};
+use super::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use super::downgrade;
 use crate::coordinator::classic::{self, responses};
 use crate::coordinator::consumer::admission::Visitor;
@@ -27,19 +28,18 @@ use crate::coordinator::records::{ClassicMemberMetadata, ConsumerMemberValue};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
 
-/// `protocol.type` of consumers.
-pub(super) const PROTOCOL_TYPE: &str = "consumer";
-/// Since this version a new dynamic member is first given an id, and joins with it (KIP-394).
+/// From this version on, a new dynamic member first receives a member id and then joins with it
+/// (KIP-394).
 const KNOWN_ID_SINCE: i16 = 4;
 
-/// Why the join is answered with an error.
+/// A rejected join.
 struct Refused {
-    /// What the member goes by from now on.
+    /// The member id to return in the response.
     member: String,
     error: ResponseError,
 }
 
-/// A join that nothing speaks against.
+/// A join that has passed validation.
 struct Joining {
     visitor: Visitor,
     subscription: Subscription,
@@ -64,7 +64,7 @@ pub(in crate::coordinator) fn join(
     turn.answer(token, answer);
 }
 
-/// A group without members makes way for a classic one as soon as somebody may make that.
+/// Deletes an empty consumer group if the request may create a classic group in its place.
 fn make_room(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -82,7 +82,7 @@ fn has_legal_session(settings: &GroupSettings, request: &JoinGroupRequest) -> bo
     (min..=max).contains(&request.session_timeout_ms)
 }
 
-/// Changes nothing.
+/// Validates the join without changing any state.
 fn check(
     shard: &Groups,
     turn: &GroupTurn<'_>,
@@ -94,7 +94,7 @@ fn check(
         let member = request.member_id.to_string();
         return Err(Refused { member, error: ResponseError::InvalidSessionTimeout });
     }
-    // Kafka throws these, and answers what is thrown without the member's id.
+    // Kafka throws these errors as exceptions, so its response has no member id.
     let refused = |error| Refused { member: String::new(), error };
     let group = consumer_group(turn.hard(), id.as_str())
         .ok_or_else(|| refused(ResponseError::UnknownMemberId))?;
@@ -120,7 +120,7 @@ fn check(
     Ok(Joining { visitor, subscription })
 }
 
-/// One of the member's protocols is spoken by every classic member of the group.
+/// True if all classic members of the group support one of the request's protocols.
 fn speaks_with_all(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let is_common = |name: &str| group.classic_speakers(name) == group.classic_members();
     &*request.protocol_type == PROTOCOL_TYPE
@@ -195,13 +195,13 @@ fn admit(
     response
 }
 
-/// True if the target is of the group's epoch.
+/// True if the target assignment is up to date with the group epoch.
 fn has_target(turn: &GroupTurn<'_>, group: &GroupId) -> bool {
     let known = consumer_group(turn.hard(), group.as_str());
     known.is_some_and(|group| group.target.epoch >= group.epoch)
 }
 
-/// The subscription as the join says it.
+/// The member's metadata, updated from the request.
 fn heard(
     before: &ConsumerMemberValue,
     call: &Call<JoinGroupRequest>,
@@ -234,7 +234,7 @@ fn heard(
     }
 }
 
-/// Version 0 has one time-out for both.
+/// Version 0 has no separate rebalance timeout.
 fn rebalance_timeout_ms(call: &Call<JoinGroupRequest>) -> i32 {
     match call.version {
         0 => call.request.session_timeout_ms,
@@ -242,7 +242,7 @@ fn rebalance_timeout_ms(call: &Call<JoinGroupRequest>) -> i32 {
     }
 }
 
-/// What the member says it owns, as far as the topics exist.
+/// The partitions that the member reports as owned, without those of unknown topics.
 fn owned(image: &Image, subscription: &Subscription) -> Vec<TopicIdPartition> {
     let known = |(name, partitions): &(String, Vec<i32>)| {
         let id = image.topic(name)?.id;
@@ -251,7 +251,7 @@ fn owned(image: &Image, subscription: &Subscription) -> Vec<TopicIdPartition> {
     subscription.owned.iter().filter_map(known).flatten().collect()
 }
 
-/// To a member that follows: the coordinator leads.
+/// Builds a follower's response: the coordinator computes the assignment, so no member leads.
 fn joined(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> JoinGroupResponse {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let response = JoinGroupResponse::default()

@@ -1,14 +1,12 @@
-//! SyncGroup, Heartbeat and LeaveGroup of members of the classic protocol in a group of the new one.
+//! SyncGroup, Heartbeat and LeaveGroup from classic members of a consumer group.
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
     HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::classic_join::PROTOCOL_TYPE;
-use super::consumer_protocol::{self, NamedPartitions};
+use super::consumer_protocol::{PROTOCOL_TYPE, member_assignment};
 use super::downgrade;
 use crate::coordinator::classic::leave::{leaving, left};
 use crate::coordinator::classic::responses;
@@ -19,9 +17,8 @@ use crate::coordinator::group_state::consumer::partitions::{TopicIdPartition, ho
 use crate::coordinator::group_state::{Call, GroupReply, GroupTurn, Groups, consumer_group};
 use crate::coordinator::records::ClassicMemberMetadata;
 use crate::coordinator::{GroupId, MemberId};
-use crate::metadata::Image;
 
-/// What the member was given when it joined.
+/// Handles SyncGroup: returns the assignment that the member's last join produced.
 pub(in crate::coordinator) fn sync(
     turn: &mut GroupTurn<'_>,
     call: &Call<SyncGroupRequest>,
@@ -61,11 +58,11 @@ fn synced(
     let answer = SyncGroupResponse::default()
         .with_protocol_type(request.protocol_type.clone())
         .with_protocol_name(request.protocol_name.clone())
-        .with_assignment(assignment(turn.image, classic, &assigned));
+        .with_assignment(member_assignment(turn.image, classic, &assigned));
     Ok((name.clone(), classic.session_timeout_ms, answer))
 }
 
-/// Since version 5 a member says which protocol it takes the assignment to be in.
+/// From v5 on, the request names the protocol in which it expects the assignment.
 fn check_protocol(
     classic: &ClassicMemberMetadata,
     request: &SyncGroupRequest,
@@ -74,21 +71,6 @@ fn check_protocol(
     let is_type = request.protocol_type.as_deref().is_none_or(|said| said == PROTOCOL_TYPE);
     let is_name = request.protocol_name.as_deref().is_none_or(|said| Some(said) == spoken);
     if is_type && is_name { Ok(()) } else { Err(ResponseError::InconsistentGroupProtocol) }
-}
-
-/// Partitions as consumers of the classic protocol are told them.
-pub(super) fn assignment(
-    image: &Image,
-    classic: &ClassicMemberMetadata,
-    partitions: &[TopicIdPartition],
-) -> Bytes {
-    let named = |chunk: &[TopicIdPartition]| -> Option<NamedPartitions> {
-        let topic = image.topic_by_id(chunk[0].topic)?;
-        Some((topic.name.to_string(), chunk.iter().map(|at| at.partition.get()).collect()))
-    };
-    let named: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect();
-    let subscription = classic.supported_protocols.first().map(|(_, bytes)| bytes);
-    consumer_protocol::write_assignment(subscription.map_or(&[][..], |bytes| bytes), &named)
 }
 
 pub(in crate::coordinator) fn heartbeat(
@@ -108,8 +90,9 @@ pub(in crate::coordinator) fn heartbeat(
     responses::heartbeat(outcome)
 }
 
-/// The member, its session time-out, and whether it must join again: a new target is there, it has something to let go of,
-/// or what it waits for has become free.
+/// Returns the member id, its session timeout, and whether it must rejoin. It must rejoin if there
+/// is a new target assignment, it has partitions to revoke, or the partitions that it waits for
+/// were released.
 fn beat(
     turn: &GroupTurn<'_>,
     id: &GroupId,
@@ -136,7 +119,7 @@ fn waits_for_others(group: &ConsumerGroup, id: &MemberId, member: &Member) -> bo
     missing.any(|at| group.owners().is_held(*at))
 }
 
-/// A member that was told to join again has its rebalance time-out for it, from the first time it is told.
+/// Starts the rebalance timeout when a member first gets `REBALANCE_IN_PROGRESS`.
 fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: ResponseError) {
     if error == ResponseError::RebalanceInProgress
         && let Some(known) = consumer_group(turn.hard(), group.as_str())
@@ -159,7 +142,8 @@ fn find<'a>(
     if known.0.as_str() == member { Ok(known) } else { Err(ResponseError::FencedInstanceId) }
 }
 
-/// Also members of the new protocol are taken out, as administrators ask it for static ones.
+/// Handles LeaveGroup. It also removes members of the consumer protocol, because admin clients use
+/// it for static members.
 pub(in crate::coordinator) fn leave(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -186,7 +170,7 @@ fn leaver(
     let group = consumer_group(turn.hard(), id.as_str()).ok_or(ResponseError::UnknownMemberId)?;
     let instance = who.group_instance_id.as_deref();
     let found = match instance.and_then(|instance| group.static_member(instance)) {
-        // An administrator names the instance alone.
+        // An admin client sends only the instance id.
         Some(known) if who.member_id.is_empty() => known,
         Some(_) | None => find(group, &who.member_id, instance)?,
     };

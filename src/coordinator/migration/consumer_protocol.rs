@@ -1,28 +1,38 @@
-//! What consumers of the classic protocol say to each other inside JoinGroup and SyncGroup (Kafka's `ConsumerProtocol`).
+//! The subscription and assignment formats that classic consumers embed in JoinGroup and SyncGroup
+//! (Kafka's `ConsumerProtocol`).
 //!
 //! ```text
-//! subscription: version i16 | topics: count i32, (length i16, name)… | user data: length i32 (−1 null), bytes
-//!               | 1+: owned: count i32, (topic, partitions)… | 2+: generation i32 | 3+: rack: length i16 (−1 null), text
+//! subscription: version i16 | topics: count i32, (length i16, name)…
+//!               | user data: length i32 (-1 null), bytes
+//!               | v1+: owned: count i32, (topic, partitions)… | v2+: generation i32
+//!               | v3+: rack: length i16 (-1 null), text
 //! assignment:   version i16 | count i32, (topic, partitions)… | user data
 //! partitions:   count i32, i32…
 //! ```
 //!
-//! Versions above 3 add fields at the end. Nothing is reserved for what a count promises.
+//! Versions above 3 append fields, which are ignored. Counts in the input are never used to
+//! preallocate.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// The newest version that is known here.
+use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
+use crate::coordinator::records::ClassicMemberMetadata;
+use crate::metadata::Image;
+
+/// The `protocol.type` of consumers.
+pub(super) const PROTOCOL_TYPE: &str = "consumer";
+
+/// The newest supported version.
 const NEWEST: i16 = 3;
 
-/// The bytes are not what a consumer says.
+/// The bytes are not valid in the consumer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not the consumer protocol")]
+#[error("malformed consumer protocol metadata")]
 pub(in crate::coordinator) struct Malformed;
 
-/// Partitions of a topic by its name.
+/// A topic name and partitions of that topic.
 pub(in crate::coordinator) type NamedPartitions = (String, Vec<i32>);
 
-/// What a member subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::coordinator) struct Subscription {
     pub(in crate::coordinator) topics: Vec<String>,
@@ -30,7 +40,6 @@ pub(in crate::coordinator) struct Subscription {
     pub(in crate::coordinator) rack: Option<String>,
 }
 
-/// What a member was assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::coordinator) struct Assignment {
     pub(in crate::coordinator) partitions: Vec<NamedPartitions>,
@@ -58,7 +67,22 @@ pub(in crate::coordinator) fn read_assignment(mut bytes: &[u8]) -> Result<Assign
     Ok(Assignment { partitions, has_user_data })
 }
 
-/// In the version in which the member said what it subscribes to.
+/// Serializes partitions as a classic consumer assignment.
+pub(super) fn member_assignment(
+    image: &Image,
+    classic: &ClassicMemberMetadata,
+    partitions: &[TopicIdPartition],
+) -> Bytes {
+    let named = |chunk: &[TopicIdPartition]| -> Option<NamedPartitions> {
+        let topic = image.topic_by_id(chunk[0].topic)?;
+        Some((topic.name.to_string(), chunk.iter().map(|at| at.partition.get()).collect()))
+    };
+    let named: Vec<_> = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(named).collect();
+    let subscription = classic.supported_protocols.first().map(|(_, bytes)| bytes);
+    write_assignment(subscription.map_or(&[][..], |bytes| bytes), &named)
+}
+
+/// Serializes an assignment in the version of the member's `subscription`.
 pub(in crate::coordinator) fn write_assignment(
     subscription: &[u8],
     partitions: &[NamedPartitions],
@@ -110,7 +134,7 @@ fn read_nullable_text(bytes: &mut &[u8]) -> Result<Option<String>, Malformed> {
     std::str::from_utf8(text).map(|text| Some(text.to_owned())).map_err(|_| Malformed)
 }
 
-/// Its length; null counts as none.
+/// Skips the user data and returns its length, which is 0 for null.
 fn read_user_data(bytes: &mut &[u8]) -> Result<usize, Malformed> {
     let length = bytes.try_get_i32().map_err(|_| Malformed)?;
     let Ok(length) = usize::try_from(length) else { return Ok(0) };
@@ -119,7 +143,7 @@ fn read_user_data(bytes: &mut &[u8]) -> Result<usize, Malformed> {
     Ok(length)
 }
 
-/// An assignment is of partitions that exist: far fewer than 2^31.
+/// An assignment holds only existing partitions, so its counts are far below 2^31.
 fn count(length: usize) -> i32 {
     i32::try_from(length).unwrap_or(i32::MAX)
 }

@@ -1,7 +1,7 @@
 //! Downgrades a consumer group to a classic group when its last member of the consumer protocol is
 //! gone.
 
-use super::classic_members;
+use super::consumer_protocol::member_assignment;
 use crate::coordinator::consumer::admission::Visitor;
 use crate::coordinator::consumer::{fencing, timers, tombstones};
 use crate::coordinator::group_state::classic::member::{Member as ClassicMember, Protocols};
@@ -29,7 +29,8 @@ pub(in crate::coordinator) fn remove_members(
     }
 }
 
-/// True if a static member that goes over to the classic protocol leaves none behind that speaks the new one.
+/// True if the joining member is the last static member of the consumer protocol and rejoins with
+/// the classic protocol, so that the group is downgraded.
 pub(super) fn is_last_to_come_back(
     shard: &Groups,
     turn: &GroupTurn<'_>,
@@ -46,7 +47,8 @@ pub(super) fn is_last_to_come_back(
     is_static && may_be_classic(shard, turn, group, std::slice::from_ref(before), 0)
 }
 
-/// Whether all members but `except` speak the classic protocol, and the group without `leaving` of them may be one of it.
+/// True if all members outside `except` are classic, and the group may be downgraded once `leaving`
+/// members are removed.
 fn may_be_classic(
     shard: &Groups,
     turn: &GroupTurn<'_>,
@@ -65,7 +67,8 @@ fn may_be_classic(
         && settings.consumer_migration.downgrades()
 }
 
-/// Puts a classic group in its place: everyone has what they should have had. With a rebalance, they are told to join again.
+/// Replaces the consumer group with a classic group in which each member owns its target
+/// assignment. With `must_rebalance`, members must then rejoin.
 pub(super) fn downgrade(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -86,7 +89,7 @@ pub(super) fn downgrade(
     shard.consumer.remove(id);
     classic::begin(shard, turn, id, generation, members);
     if must_rebalance {
-        classic::rebalance(shard, turn, id, "the group has become a classic one");
+        classic::rebalance(shard, turn, id, "group was downgraded to classic");
     }
 }
 
@@ -108,7 +111,6 @@ fn downgraded_member(
     downgraded.instance = member.instance().cloned();
     downgraded.rebalance_timeout_ms = subscription.rebalance_timeout_ms;
     downgraded.session_timeout_ms = classic.session_timeout_ms;
-    downgraded.assignment =
-        classic_members::assignment(image, classic, group.target_of(id.as_str()));
+    downgraded.assignment = member_assignment(image, classic, group.target_of(id.as_str()));
     Some((id.clone(), downgraded))
 }

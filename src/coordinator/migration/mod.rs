@@ -6,7 +6,8 @@
 //! heartbeats. The group is downgraded when the last member of the consumer protocol leaves.
 //!
 //! Deviation from Kafka: a fenced member whose group has been downgraded in the meantime gets
-//! `UNKNOWN_MEMBER_ID` and rejoins. Kafka returns `GROUP_ID_NOT_FOUND`, which is fatal to its client.
+//! `UNKNOWN_MEMBER_ID` and rejoins. Kafka returns `GROUP_ID_NOT_FOUND`, which is fatal to its
+//! client.
 
 mod classic_join;
 mod classic_members;

@@ -1,4 +1,5 @@
-//! Upgrades a classic group to a consumer group when the first member of the consumer protocol joins.
+//! Upgrades a classic group to a consumer group when the first member of the consumer protocol
+//! joins.
 
 use super::consumer_protocol::{self, Malformed};
 use crate::coordinator::consumer::admission::Caller;
@@ -19,7 +20,9 @@ use crate::coordinator::{GroupId, MemberId, classic};
 use crate::metadata::Image;
 use crate::types::Timestamp;
 
-/// Makes sure that the group is one of the new protocol, or none yet that a join may make.
+/// Prepares the group for a ConsumerGroupHeartbeat: a join upgrades a classic group, or deletes it
+/// if it is empty. On success the group is a consumer group, or does not exist and the request is a
+/// join.
 pub(in crate::coordinator) fn upgrade_if_classic(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -56,7 +59,7 @@ fn not_upgraded(group: &GroupId, reason: &'static str) -> HeartbeatError {
     HeartbeatError::NotUpgraded { group: group.clone(), reason }
 }
 
-/// Its data would be lost.
+/// The user data of a custom assignor would be lost in the upgrade.
 const NO_CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                                   assignor before re-attempting the upgrade";
 const MALFORMED: &str = "the embedded consumer protocol is malformed";
@@ -87,7 +90,7 @@ fn check_upgrade(
     }
 }
 
-/// A classic member as one of the new group.
+/// A classic member converted for the consumer group.
 struct Upgraded {
     id: MemberId,
     subscription: ConsumerMemberValue,
@@ -131,7 +134,7 @@ fn upgraded_member(
     Ok(Upgraded { id: id.clone(), subscription, assigned })
 }
 
-/// A member that has not asked for its assignment yet has none.
+/// Parses a classic assignment. It is empty if the member has not completed SyncGroup.
 fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
     if bytes.is_empty() {
         return Ok(Target::new());
@@ -152,7 +155,8 @@ fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
     Ok(assigned)
 }
 
-/// The whole group in the order in which Kafka writes it: everyone has what they have, and should have that.
+/// Writes the upgraded group in Kafka's record order. Each member's classic assignment becomes both
+/// its target and its current assignment.
 fn write_upgraded(turn: &mut GroupTurn<'_>, id: &GroupId, generation: i32, members: Vec<Upgraded>) {
     let group = || id.clone();
     for member in &members {

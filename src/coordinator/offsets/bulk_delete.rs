@@ -1,9 +1,9 @@
-//! Deletions of more offsets than one turn writes: of topics that are gone, and of groups.
+//! Deletes the offsets of deleted topics and groups incrementally, over several turns.
 //!
-//! A turn is one batch in the log and holds up every other command of the shard, so it deletes [`RECORDS_PER_TURN`] offsets
-//! at most and a timer brings the next one. Until then offsets of a topic that is gone are hidden from OffsetFetch.
-//! A group is deleted behind its offsets, and answered then; a member that joins in
-//! between keeps it, without the offsets that are gone by then.
+//! A turn blocks all other commands of its shard, so it deletes at most [`RECORDS_PER_TURN`]
+//! offsets and sets a timer for the next turn. In the meantime OffsetFetch hides the offsets of a
+//! deleted topic. A group is deleted after its offsets, and only then is the response sent. If a
+//! member joins in between, the group survives without the offsets deleted so far.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +15,14 @@ use crate::coordinator::group_state::{GroupTimer, GroupTurn, Groups, with_group}
 use crate::coordinator::machine::Token;
 use crate::types::{PartitionIndex, TopicId, TopicName};
 
-/// Offsets that one turn deletes.
+/// The most offsets that one turn deletes.
 pub(super) const RECORDS_PER_TURN: usize = 1_000;
 
-/// Between two turns, so that commands come in between.
+/// The delay between two turns, which lets queued commands run.
 const TURN_GAP_MS: i64 = 1;
 
-/// Deletes what a partition still has of a deleted topic, before an offset of its successor is
-/// written. A later tombstone would take the new offset with it.
+/// Deletes a partition's offset of a deleted topic before an offset of the recreated topic is
+/// written. Otherwise the later tombstone would delete the new offset.
 pub(super) fn before_commit(
     shard: &Groups,
     turn: &mut GroupTurn<'_>,
@@ -42,16 +42,16 @@ pub(super) fn before_commit(
     }
 }
 
-/// How far a deletion has come.
+/// Whether a deletion needs further turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// What is left fits into a turn.
+    /// The remaining offsets fit into one turn.
     Last,
-    /// More than that.
+    /// More turns are needed.
     More,
 }
 
-/// Topics of these names and ids are gone: deletes their offsets, in this turn and as many more as it takes.
+/// Starts deleting the offsets of these deleted topics, in this turn and as many more as needed.
 pub(super) fn add_topics(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -61,7 +61,8 @@ pub(super) fn add_topics(
     delete_topics(shard, turn);
 }
 
-/// A group whose offsets are more than fit into one turn is deleted in the turns that follow; its caller waits.
+/// Queues the deletion of a group that has too many offsets for one turn. The response to `token`
+/// is deferred.
 pub(super) fn add_group(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -72,7 +73,7 @@ pub(super) fn add_group(
     turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
 }
 
-/// The next turn.
+/// Runs the next turn of the deletions in progress.
 pub(in crate::coordinator) fn go_on(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete_topics(shard, turn);
     if let Some((group, token)) = shard.deletions.groups.pop_front() {
@@ -102,7 +103,7 @@ fn delete_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     }
 }
 
-/// Offsets of topics that are gone, those of open transactions too; as many as one turn deletes.
+/// Up to [`RECORDS_PER_TURN`] committed or pending offsets of deleted topics.
 fn of_deleted_topics(
     deletions: &Deletions,
     turn: &GroupTurn<'_>,
@@ -121,7 +122,8 @@ fn of_deleted_topics(
     doomed
 }
 
-/// Deletes offsets of a group, as many as fit into a turn, if there are more.
+/// If the group has more than [`RECORDS_PER_TURN`] offsets, deletes that many. Otherwise deletes
+/// nothing.
 pub(super) fn delete_some(shard: &Groups, turn: &mut GroupTurn<'_>, group: &GroupId) -> Progress {
     let offsets = &turn.hard().offsets;
     let pending = offsets.pending().of_group(group.as_str());

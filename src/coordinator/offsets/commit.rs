@@ -16,10 +16,10 @@ use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::{GroupId, classic, consumer};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, Uuid};
 
-/// What a request says that leaves the retention to the broker.
+/// The `retention_time_ms` that selects the broker's default.
 const DEFAULT_RETENTION: i64 = -1;
 
-/// OffsetCommit: members of a group and simple consumers without one.
+/// Handles OffsetCommit from a group member or from a consumer with manual assignment.
 pub(in crate::coordinator) fn commit(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -48,7 +48,7 @@ fn check(
 ) -> Result<(), ResponseError> {
     match GroupKind::of(shard, turn.hard(), &call.request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit(turn, call),
-        // An empty group: nobody is a member of it, and everybody may commit who does not claim to be one.
+        // The group has no members, so only a commit without a generation is valid.
         Some(GroupKind::Simple) if call.request.generation_id_or_member_epoch >= 0 => {
             Err(ResponseError::UnknownMemberId)
         }
@@ -71,7 +71,7 @@ fn commit_topic(
         .then(|| Timestamp::new(now.get().saturating_add(retention_ms)));
     let topic_id = known.map_or(Uuid::ZERO, |known| known.id);
     let asked_id = Uuid::from_bytes(asked.topic_id.into_bytes());
-    // The topic was deleted, and perhaps created again, while the request was queued.
+    // The topic was deleted, and possibly recreated, while the request was queued.
     let topic = topic.filter(|_| asked_id.is_zero() || asked_id == topic_id);
     answer(asked, |partition| {
         let topic = topic.clone().ok_or(ResponseError::UnknownTopicOrPartition)?;
@@ -99,12 +99,12 @@ fn commit_topic(
     })
 }
 
-/// Kafka compares what Java calls the length of a string: UTF-16 units, never more than the bytes.
+/// Compares the length in UTF-16 code units, as Kafka does. That never exceeds the byte length.
 pub(super) fn is_longer(text: &str, max: usize) -> bool {
     text.len() > max && text.encode_utf16().count() > max
 }
 
-/// A topic's part of the answer, in the order of the question.
+/// Builds the response for one topic, with partitions in request order.
 fn answer(
     asked: &OffsetCommitRequestTopic,
     mut outcome: impl FnMut(&OffsetCommitRequestPartition) -> Result<(), ResponseError>,

@@ -1,20 +1,20 @@
-//! The size of a commit is checked before any record of it is built.
+//! Checks the size of an offset commit before any of its records is built.
 //!
-//! Kafka refuses a commit whose batch exceeds `max.message.bytes`. Here such a commit is written in
-//! several batches instead, unless its size comes from repeating a long group id in every record.
+//! Kafka rejects a commit whose batch exceeds `max.message.bytes`. Here such a commit is split into
+//! several batches, unless it is large because every record repeats a long group id.
 
 use kafka_protocol::ResponseError;
 
 use crate::coordinator::group_state::GroupTurn;
 use crate::coordinator::machine::RECORD_OVERHEAD_BYTES;
 
-/// A commit of a group with a longer id must fit into one batch.
+/// A commit for a longer group id must fit into one batch.
 const SPLIT_GROUP_ID_BYTES_MAX: usize = 255;
 
-/// The fields of fixed size in the key and the value of an offset record.
+/// The fixed-size fields in the key and value of an offset record.
 const FIXED_BYTES: usize = 52;
 
-/// `offsets` has the length of the topic name plus that of the metadata, for each partition.
+/// `offsets` yields, for each partition, the length of the topic name plus that of the metadata.
 pub(super) fn check_size(
     turn: &GroupTurn<'_>,
     group: &str,

@@ -1,4 +1,4 @@
-//! Deleting offsets: OffsetDelete, DeleteGroups, and what is left of topics that are gone.
+//! Deletes offsets: for OffsetDelete, for deleted groups and for deleted topics.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::coordinator::records::GroupRecord;
 use crate::coordinator::{GroupId, classic};
 use crate::types::{PartitionIndex, TopicName};
 
-/// OffsetDelete. An offset that does not exist is deleted without an error.
+/// Handles OffsetDelete. Deleting an offset that does not exist is not an error.
 pub(in crate::coordinator) fn delete(
     shard: &Groups,
     turn: &mut GroupTurn<'_>,
@@ -52,7 +52,7 @@ fn delete_topic(
     group: &GroupId,
     asked: &OffsetDeleteRequestTopic,
 ) -> Result<(), ResponseError> {
-    // No offset has a topic that cannot exist.
+    // An invalid topic name cannot have offsets.
     let Ok(topic) = TopicName::new(&asked.name) else { return Ok(()) };
     if kind.is_subscribed(shard, turn.hard(), group, &topic) {
         return Err(ResponseError::GroupSubscribedToTopic);
@@ -85,7 +85,7 @@ fn answer(
         .with_partitions(partitions.collect())
 }
 
-/// Deletes every offset of a group, those of open transactions too.
+/// Deletes all offsets of a group, including pending transactional ones.
 pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &GroupId) {
     let offsets = &turn.hard().offsets;
     let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
@@ -98,9 +98,9 @@ pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &Group
     }
 }
 
-/// Deletes the offsets of topics that are gone, also where another one has the name now.
+/// Deletes the offsets of deleted topics, even if a topic was recreated under the same name.
 ///
-/// Looks up each topic that has offsets in this shard, but only after a topic was deleted.
+/// Looks up every topic that has offsets in this shard, but only after a topic deletion.
 pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     let (offsets, image) = (&turn.hard().offsets, turn.image);
     if !shard.deletions.take_notice(image) {
@@ -118,7 +118,7 @@ pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) 
     bulk_delete::add_topics(shard, turn, gone);
 }
 
-/// The end of an offset.
+/// The tombstone of a committed offset.
 pub(super) fn tombstone(
     group: &GroupId,
     topic: &TopicName,

@@ -1,7 +1,8 @@
-//! Offsets that nobody needs any more, and groups that have nothing left (KIP-211, Kafka's `OffsetExpirationCondition`).
+//! Expires offsets, and deletes empty groups that have none left (KIP-211; Kafka's
+//! `OffsetExpirationCondition`).
 //!
-//! Every `offsets.retention.check.interval.ms` all groups are looked through, some in each turn, so that no command waits for
-//! all of them.
+//! Every `offsets.retention.check.interval.ms` a round checks all groups. It is spread over several
+//! turns, so that commands never wait for a whole round.
 
 use super::bulk_delete::RECORDS_PER_TURN;
 use super::delete::{self, tombstone};
@@ -17,23 +18,25 @@ use crate::coordinator::group_state::{
 use crate::coordinator::packed::ScanCursor;
 use crate::types::{PartitionIndex, Timestamp, TopicName};
 
-/// Groups and offsets that one turn looks at; a group with more offsets is looked at whole.
+/// The number of groups and offsets that one turn checks. A larger group is still checked in one
+/// turn.
 const LOOKS_PER_TURN: usize = 1_000;
 
-/// Packed groups that are checked at a time.
+/// The number of packed groups that are scanned at a time.
 const SCAN_STEP: usize = 64;
 
-/// Between two turns of a round, so that commands come in between.
+/// The delay between two turns of a round, which lets queued commands run.
 const TURN_GAP_MS: i64 = 1;
 
-/// The shard was just read: drops what belongs to topics that went away meanwhile, and sets the timers of expiry.
+/// After a load, deletes the offsets of topics that no longer exist and starts the expiration
+/// timers.
 pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
     turn.set_timer(GroupTimer::OffsetExpiry, shard.settings.offsets_retention_check_interval_ms);
     producer_expiry::watch(shard, turn);
 }
 
-/// Drops offsets whose time has come, and groups that have nothing left.
+/// Runs one turn of an expiration round, starting a new round if none is in progress.
 pub(in crate::coordinator) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     let mut round = std::mem::take(&mut shard.expiry);
     if round.is_finished() {
@@ -97,7 +100,7 @@ fn expiry_of_idle(group: IdleGroup<'_>) -> OffsetExpiry {
     }
 }
 
-/// The number of offsets that were looked at.
+/// Expires the offsets of one group. Returns the number of offsets checked.
 fn expire_group(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -108,7 +111,7 @@ fn expire_group(
     let count = turn.hard().offsets.of_group(group.as_str()).count();
     let doomed = expired(shard, turn, kind, group);
     if doomed.len() == RECORDS_PER_TURN {
-        // The rest of a large group goes with the next turn.
+        // Requeue a large group to expire its remaining offsets.
         round.groups.push(group.clone());
     }
     for (topic, partition) in doomed {
@@ -116,7 +119,7 @@ fn expire_group(
         shard.metrics.group_offset_expirations.increment();
     }
     if !turn.hard().offsets.has_group(group.as_str()) {
-        // One with members stays, which is no error here.
+        // A group with members is not deleted, which is not an error here.
         let _ = delete_group_metadata(shard, turn, kind, group);
     }
     count
@@ -163,7 +166,7 @@ fn is_expired(
     }
 }
 
-/// Asks once for offsets of the same topic in a row.
+/// Caches the result of `check` for consecutive offsets of the same topic.
 fn by_topic<'a>(ask: impl Fn(&TopicName) -> bool) -> impl FnMut(&'a TopicName) -> bool {
     let mut last: Option<(&TopicName, bool)> = None;
     move |topic| match last {

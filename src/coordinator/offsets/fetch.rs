@@ -20,19 +20,19 @@ use crate::coordinator::group_state::{
 use crate::coordinator::machine::Token;
 use crate::types::{PartitionIndex, TopicName, Uuid};
 
-/// First version that names topics by id.
+/// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 10;
 
-/// OffsetFetch for one group.
+/// An OffsetFetch request for one group.
 #[derive(Debug)]
 pub(in crate::coordinator) struct Fetch {
     pub(in crate::coordinator) version: i16,
     pub(in crate::coordinator) group: OffsetFetchRequestGroup,
-    /// Offsets that an open transaction may change are an error.
+    /// Return `UNSTABLE_OFFSET_COMMIT` for partitions with a pending transactional offset.
     pub(in crate::coordinator) require_stable: bool,
 }
 
-/// OffsetFetch. What does not exist is no error: it has the offset -1.
+/// Handles OffsetFetch. A missing offset is not an error; it is returned as -1.
 pub(in crate::coordinator) fn fetch(
     shard: &Groups,
     turn: &mut GroupTurn<'_>,
@@ -63,8 +63,8 @@ fn check(
 }
 
 impl Fetch {
-    /// About how much memory the reply takes. Named partitions are limited by the handler, and their
-    /// metadata by what the group has.
+    /// Estimates the memory of a response for all offsets of the group. Explicitly requested
+    /// partitions are bounded by the handler, and their metadata by what the group stores.
     fn reply_bytes(&self, offsets: &CommittedOffsets) -> usize {
         let all = self.group.topics.is_none().then(|| offsets.of_group(&self.group.group_id));
         let row = |at: CommittedOffset<'_>| {
@@ -100,7 +100,7 @@ impl Fetch {
                 return unstable(*index);
             }
             let committed = offsets.get(&self.group.group_id, &asked.name, partition);
-            // An offset of a topic of this name that was deleted says nothing about this one.
+            // Ignore an offset of a deleted topic with the same name.
             let same = |committed: &CommittedOffset<'_>| {
                 (id.is_zero() || committed.topic_id.is_zero() || id == committed.topic_id)
                     && !deletions.is_deleted(committed.topic, committed.topic_id)
@@ -156,13 +156,13 @@ impl Fetch {
         self.require_stable && offsets.pending().is_unstable(&self.group.group_id, topic, partition)
     }
 
-    /// Versions without ids know one topic of a name only.
+    /// Versions without topic ids group offsets by topic name only.
     fn shown_id(&self, committed: &CommittedOffset<'_>) -> Uuid {
         if self.version >= TOPIC_IDS_FROM { committed.topic_id } else { Uuid::ZERO }
     }
 }
 
-/// The metadata of an offset is copied once, however often the request names its partition.
+/// Copies the metadata of an offset only once, however often the request repeats its partition.
 #[derive(Default)]
 struct MetadataCopies<'a>(HashMap<(&'a TopicName, PartitionIndex), StrBytes>);
 

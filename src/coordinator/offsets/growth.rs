@@ -1,14 +1,14 @@
-//! Which commits make the state larger: those of an offset that is not known yet, or with much more metadata.
+//! Determines which commits grow the state: those for a new partition, or with much longer
+//! metadata.
 
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use crate::coordinator::group_state::offsets::committed::CommittedOffsets;
 use crate::types::PartitionIndex;
 
-/// Metadata that is not empty may vary up to this length without counting as growth.
+/// Non-empty metadata may vary up to this length without counting as growth.
 const SHORT_METADATA_BYTES: usize = 256;
 
-/// OffsetCommit.
 pub(in crate::coordinator) fn commit_grows(
     offsets: &CommittedOffsets,
     request: &OffsetCommitRequest,
@@ -21,7 +21,8 @@ pub(in crate::coordinator) fn commit_grows(
     })
 }
 
-/// TxnOffsetCommit. What is known already may be committed: it takes memory until its transaction ends.
+/// A transactional commit for a known partition does not count as growth, because its memory is
+/// freed when the transaction ends.
 pub(in crate::coordinator) fn transactional_commit_grows(
     offsets: &CommittedOffsets,
     request: &TxnOffsetCommitRequest,

@@ -1,16 +1,20 @@
-//! Committed offsets (Kafka's `OffsetMetadataManager`): who may commit and read them, and when they go.
+//! Commit, fetch, deletion and expiration of offsets (Kafka's `OffsetMetadataManager`).
 //!
-//! The offsets are hard state and change only by their records. A group that has nothing but offsets, because its consumers
-//! assign partitions to themselves, exists as long as they do.
+//! Offsets are hard state and change only through their records. A simple group, whose consumers
+//! assign partitions manually, exists as long as it has offsets.
 //!
-//! Offsets of a transaction are pending until its marker comes (`transactional`, `pending`). The first one waits until the
-//! coordinator of transactions has vouched for the transaction (`verifications`); what the log would refuse of a producer is
-//! known here (`producers`).
+//! Transactional offsets are pending until the transaction marker is written (`transactional`). The
+//! first commit of a transaction waits for verification by the transaction coordinator. The shard
+//! mirrors the producer state of its log, so that it never writes a record that the log would
+//! reject.
 //!
-//! Deviations from Kafka: the coordinator of transactions is asked whatever `transaction.partition.verification.enable` says. A
-//! group of nothing but offsets is gone with its last offset, not some minutes later, and no tombstone is written for the group
-//! itself, of which there is no record. Offsets of topics that were deleted while nobody looked are dropped when the shard is
-//! read.
+//! Deviations from Kafka:
+//!
+//! - Transactional commits are always verified, regardless of
+//!   `transaction.partition.verification.enable`.
+//! - A simple group disappears with its last offset rather than at the next cleanup. It has no
+//!   record of its own, so no group tombstone is written.
+//! - Offsets of topics that were deleted while the shard was not loaded are deleted when it loads.
 
 mod bulk_delete;
 mod commit;
@@ -37,7 +41,7 @@ pub(super) use transactional::{commit_in_transaction, end, verified};
 
 use super::group_state::{GroupTurn, Groups};
 
-/// Topics may be gone: drops their offsets.
+/// Deletes the offsets of topics that the new metadata image no longer has.
 pub(super) fn image_changed(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
 }

@@ -2,11 +2,11 @@
 
 use crate::coordinator::group_state::{GroupTimer, GroupTurn, Groups};
 
-/// The log forgets a producer some time after it might: at the next look of housekeeping (Kafka's
+/// The log expires a producer up to this long after its time (Kafka's
 /// `producer.id.expiration.check.interval.ms`).
 const LOOK_INTERVAL_MS: i64 = 600_000;
 
-/// Sets the timer of the next look for producers to be forgotten, if there are any.
+/// Starts the producer expiration timer if there are producers and it is not running.
 pub(super) fn watch(shard: &Groups, turn: &mut GroupTurn<'_>) {
     let timer = GroupTimer::ProducerExpiry;
     if !shard.producers.is_empty() && !turn.has_timer(&timer) {
@@ -15,7 +15,7 @@ pub(super) fn watch(shard: &Groups, turn: &mut GroupTurn<'_>) {
     }
 }
 
-/// Forgets producers whom the log has forgotten.
+/// Evicts the producers that the log has expired by now.
 pub(in crate::coordinator) fn expire_producers(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     shard.producers.forget_silent();
     watch(shard, turn);

@@ -1,9 +1,11 @@
-//! Offsets that a transaction commits: TxnOffsetCommit, and the markers that end transactions (Kafka's
-//! `CoordinatorRuntime.scheduleTransactionalWriteOperation`, `OffsetMetadataManager.commitTransactionalOffset`).
+//! TxnOffsetCommit, and the markers that end transactions (Kafka's
+//! `CoordinatorRuntime.scheduleTransactionalWriteOperation` and
+//! `OffsetMetadataManager.commitTransactionalOffset`).
 //!
-//! The first commit of a transaction waits until the coordinator of transactions says that this shard is part of it: from then
-//! on a marker is certain to come. A marker that comes while a commit waits belongs to a transaction before, or to this one,
-//! which is over then; what waits is refused, so that nothing is written that nobody would end.
+//! The first commit of a transaction waits until the transaction coordinator verifies that this
+//! partition is part of it, which guarantees that a marker will follow. A marker that arrives
+//! during verification may have ended that very transaction. The waiting commits are then rejected,
+//! so that no hanging transaction is created.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::{
@@ -28,13 +30,13 @@ use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, classic, consumer};
 use crate::types::{LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Uuid};
 
-/// First version that knows TRANSACTION_ABORTABLE (KIP-890).
+/// The first version that supports `TRANSACTION_ABORTABLE` (KIP-890).
 const ABORTABLE_SINCE: i16 = 4;
 
-/// First version that knows GROUP_ID_NOT_FOUND.
+/// The first version that supports `GROUP_ID_NOT_FOUND`.
 const GROUP_NOT_FOUND_SINCE: i16 = 6;
 
-/// Commits offsets that count once the transaction is committed.
+/// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.
 pub(in crate::coordinator) fn commit_in_transaction(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -60,18 +62,18 @@ pub(in crate::coordinator) fn commit_in_transaction(
     }
 }
 
-/// The coordinator of transactions has answered an errand.
+/// Completes the commits that waited for a verification result.
 pub(in crate::coordinator) fn verified(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     (producer, errand): (ProducerId, Uuid),
     verdict: Result<(), TransactionError>,
 ) {
-    // Nothing waits if a marker came first, or if it was an earlier life of the shard that asked.
+    // No commit is waiting if a marker arrived first, or if the shard was reloaded since.
     for WaitingCommit { call, token } in shard.verifications.take(producer, errand) {
         let standing = shard.producers.standing(producer_of(&call.request));
         match verdict {
-            // Meanwhile a newer life of the producer has been heard of.
+            // A newer producer epoch was seen during verification.
             Ok(()) if standing == Standing::Fenced => {
                 refuse(turn, &call, token, ResponseError::InvalidProducerEpoch);
             }
@@ -83,7 +85,7 @@ pub(in crate::coordinator) fn verified(
     }
 }
 
-/// Ends a transaction in this shard, whether it has offsets here or not.
+/// Writes a transaction marker, whether or not the transaction has offsets in this shard.
 pub(in crate::coordinator) fn end(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -99,7 +101,8 @@ pub(in crate::coordinator) fn end(
     Ok(())
 }
 
-/// Kafka's code for a verdict (its `AddPartitionsToTxnManager` and `handleOperationException`).
+/// Maps a verification error as Kafka does (`AddPartitionsToTxnManager` and
+/// `handleOperationException`).
 fn refusal(error: TransactionError, version: i16) -> ResponseError {
     match error {
         TransactionError::InvalidRequest => ResponseError::InvalidRequest,
@@ -118,7 +121,7 @@ fn refusal(error: TransactionError, version: i16) -> ResponseError {
     }
 }
 
-/// Writes offsets of a transaction that this shard is part of, if the group takes them.
+/// Writes the offsets of a verified transaction, if the group accepts the commit.
 fn commit(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
@@ -142,8 +145,8 @@ fn commit(
     turn.answer(token, GroupReply::CommitInTransaction(response));
 }
 
-/// Whether the group takes offsets from who asks. Unlike with OffsetCommit this neither depends on the group's state nor keeps
-/// a session alive, and who does not claim to be a member is taken for none.
+/// Validates the commit against the group. Unlike OffsetCommit, this ignores the rebalance state,
+/// does not renew the session, and accepts a request that names no member.
 fn check(
     shard: &Groups,
     turn: &GroupTurn<'_>,
@@ -153,7 +156,7 @@ fn check(
     match GroupKind::of(shard, turn.hard(), &request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit_in_transaction(turn, request),
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
-        // An empty group: nobody is a member of it.
+        // The group has no members.
         Some(GroupKind::Simple) if request.generation_id >= 0 => {
             Err(ResponseError::UnknownMemberId)
         }
@@ -175,7 +178,7 @@ fn commit_topic(
     let producer = producer_of(request);
     let topic = turn.image.topic(&asked.name);
     answer(asked, |partition| {
-        // Deleted since the request came in.
+        // The topic was deleted after the request arrived.
         let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");
         if is_longer(metadata, shard.settings.offset_metadata_max_bytes) {
@@ -215,7 +218,7 @@ fn refuse(
     turn.answer(token, GroupReply::CommitInTransaction(response));
 }
 
-/// A topic's part of the answer, in the order of the question.
+/// Builds the response for one topic, with partitions in request order.
 fn answer(
     asked: &TxnOffsetCommitRequestTopic,
     mut outcome: impl FnMut(&TxnOffsetCommitRequestPartition) -> Result<(), ResponseError>,

@@ -133,7 +133,7 @@ pub(super) fn unicode(name: &str) -> Option<Ranges> {
 
 fn unicode_table(name: &str) -> Vec<(u32, u32)> {
     let class = match name {
-        // Surrogates are in no name.
+        // A Rust string cannot contain surrogates.
         "Cs" => return Vec::new(),
         // In RE2/J this does not include unassigned code points.
         "C" => r"[\p{Cc}\p{Cf}\p{Co}]".to_owned(),

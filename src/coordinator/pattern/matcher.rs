@@ -1,5 +1,5 @@
-//! Runs a program over many names. Each set of instructions that is reached becomes a state of a DFA
-//! with cached transitions, so that a character usually costs one table look-up.
+//! Runs a program against many names. Each reachable set of instructions becomes a DFA state with
+//! cached transitions, so a character usually costs one table lookup.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -10,25 +10,25 @@ use super::program::{Assertion, Instruction, Program};
 /// Instructions that matching one pattern against all names may visit: about half a second of CPU.
 const STEPS_PER_PATTERN: usize = 50_000_000;
 
-/// The patterns of a group share the budget of at most so many.
+/// The patterns of a group share the budget of at most this many patterns.
 const PATTERNS_WITH_BUDGET_MAX: usize = 4;
 
-/// The steps that a new transition and a byte of a pattern are charged, besides their instructions.
+/// The fixed cost in steps of a new transition, and of one byte of a pattern.
 const OVERHEAD_STEPS: usize = 50;
 
 /// The DFA is discarded and rebuilt when it exceeds this size.
 const CACHE_BYTES_MAX: usize = 2 << 20;
 
-/// Transitions on characters below this are in a table.
+/// Transitions on characters below this value use a table.
 const ASCII: usize = 128;
 
-/// The work that is left for matching.
+/// The remaining work allowed for matching.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WorkBudget {
     steps: usize,
 }
 
-/// The work budget ran out.
+/// The work budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("matching it against all names takes more than {STEPS_PER_PATTERN} steps")]
 pub(crate) struct TooCostly;
@@ -54,7 +54,7 @@ impl WorkBudget {
     }
 }
 
-/// What assertions need to know of the character on one side of a position.
+/// The class of the character on one side of a position, which assertions test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Side {
     Edge,
@@ -68,7 +68,7 @@ type StateKey = (Rc<[u32]>, Side);
 
 struct State {
     key: StateKey,
-    /// The index of the next state plus one; zero if it is not known yet.
+    /// The index of the next state plus one; zero if not computed yet.
     ascii: [u16; ASCII],
     accepts: Option<bool>,
 }
@@ -166,7 +166,8 @@ impl<'a> Matcher<'a> {
         })
     }
 
-    /// The consuming instructions, and the end of the code, that a state leads to without input.
+    /// The epsilon closure of a state: the consuming instructions, and the end of the code, that it
+    /// reaches without input.
     fn reachable(&mut self, state: usize, after: Side) -> Result<Vec<usize>, TooCostly> {
         let (starts, before) = &self.states[state].key;
         let mut pending: Vec<usize> = starts.iter().map(|at| *at as usize).collect();

@@ -1,17 +1,18 @@
-//! Reads the syntax of RE2/J 1.8 with its default flags. `tests` holds it to that library's verdicts.
+//! Parses the syntax of RE2/J 1.8 with its default flags. The tests compare it with results
+//! recorded from that library.
 
 use std::collections::HashSet;
 
 use super::class::{self, Class, Part};
 use super::program::{Assertion, Builder, Instruction, Program};
 
-/// The longest string in a record key, where the pattern of a subscription is stored.
+/// The longest string in a record key, which is where a subscribed pattern is stored.
 const PATTERN_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The largest count in `{n,m}`.
 const REPETITIONS_MAX: usize = 1_000;
 
-/// Why a pattern is refused.
+/// Why a pattern is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SyntaxError {
     #[error("it is longer than {PATTERN_BYTES_MAX} bytes")]
@@ -55,7 +56,7 @@ struct Parser<'a> {
     /// The flags to restore at the end of each open group.
     outer_flags: Vec<Flags>,
     group_names: HashSet<&'a str>,
-    /// What remains of the pattern at its last `:]`, in bytes.
+    /// The distance in bytes from the last `:]` to the end of the pattern.
     last_posix_end: Option<usize>,
     follows_repetition: bool,
 }
@@ -115,7 +116,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// What follows `(?`: flags for the rest of the enclosing group, or for a new one.
+    /// Parses what follows `(?`: flags for the rest of the enclosing group, or for a new group.
     fn flag_group(&mut self) -> Result<()> {
         let (mut flags, mut enable, mut previous) = (self.flags, true, '?');
         loop {
@@ -206,7 +207,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// After a backslash: a Perl or Unicode class, if that is what follows.
+    /// Parses a Perl or Unicode class after a backslash, if there is one.
     fn escaped_class(&mut self) -> Result<Option<Part>> {
         let Some(letter) = self.rest.chars().next() else { return Ok(None) };
         if !matches!(letter, 'p' | 'P') {
@@ -227,7 +228,7 @@ impl<'a> Parser<'a> {
         }))
     }
 
-    /// After a backslash: the code point that the escape stands for.
+    /// Parses the escape after a backslash into a code point.
     fn escaped_character(&mut self) -> Option<u32> {
         let octal_digits =
             self.rest.bytes().take(3).take_while(|it| (b'0'..=b'7').contains(it)).count();
@@ -254,7 +255,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What follows `[`. There are no nested classes or set operations, and the first `]` is a literal.
+    /// Parses what follows `[`. There are no nested classes or set operations, and a leading `]` is
+    /// a literal.
     fn bracketed_class(&mut self) -> Result<()> {
         let is_negated = self.eat("^");
         let mut parts = vec![self.class_part()?];

@@ -1,15 +1,15 @@
 //! The compiled form of a pattern, and its construction in one pass without recursion.
 //!
-//! Jumps are relative, so that the code of a sub-expression can be moved and repeated as it is. Only
-//! whole names are matched, so greediness and capture groups have no effect and no code.
+//! Jumps are relative, so that the code of a sub-expression can be moved and repeated as it is.
+//! Only whole names are matched, so greediness and capture groups have no effect and no code.
 
 use super::class::Class;
 use super::parser::SyntaxError;
 
-/// Instructions of a program. Counted repetitions are written out.
+/// The most instructions in a program, after counted repetitions are expanded.
 const INSTRUCTIONS_MAX: usize = 65_536;
 
-/// Instructions that may be copied or moved while a program is built.
+/// The most instructions that may be copied or moved while building a program.
 const COPIES_MAX: usize = 8 << 20;
 
 /// A name matches if the end of the code is reached at the end of the name.
@@ -50,7 +50,7 @@ pub(super) struct Builder {
     classes: Vec<Class>,
     group: Group,
     outer_groups: Vec<Group>,
-    /// Where the expression starts that a repetition operator would apply to.
+    /// The start of the expression that a repetition operator would apply to.
     operand_start: Option<usize>,
     copies: usize,
 }

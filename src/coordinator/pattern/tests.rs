@@ -1,4 +1,4 @@
-//! Patterns against the verdicts of RE2/J, and their limits.
+//! Compares patterns with results recorded from RE2/J, and tests the limits.
 
 use std::io::{BufRead, BufReader};
 

@@ -1,8 +1,9 @@
 //! Type 2: a group of the classic protocol.
 //!
-//! Value: `protocol type string, generation i32, protocol string?, leader string?, state timestamp i64 (v2+), members`;
-//! a member: `member id string, instance id string? (v3+), client id string, client host string, rebalance timeout i32
-//! (v1+), session timeout i32, subscription bytes, assignment bytes`; v4 is v3 in the flexible encoding. Written as v3.
+//! Value: `protocol type string, generation i32, protocol string?, leader string?, state timestamp
+//! i64 (v2+), members`; a member: `member id string, instance id string? (v3+), client id string,
+//! client host string, rebalance timeout i32 (v1+), session timeout i32, subscription bytes,
+//! assignment bytes`; v4 is v3 in the flexible encoding. Written as v3.
 
 use bytes::Bytes;
 
@@ -11,7 +12,7 @@ use crate::coordinator::{InstanceId, MemberId};
 use crate::types::Timestamp;
 use crate::types::wire::{StructReader, StructWriter, WireError};
 
-/// A group as it stood after its last rebalance.
+/// A classic group as of its last completed rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's GroupMetadataValue")]
 pub struct ClassicGroupValue {
@@ -19,12 +20,12 @@ pub struct ClassicGroupValue {
     pub generation: i32,
     pub protocol: Option<String>,
     pub leader: Option<MemberId>,
-    /// When the group came into the state that it is in; −1 if the version has no such field.
+    /// The time of the last state transition; -1 in versions without this field.
     pub current_state_timestamp: Timestamp,
     pub members: Vec<ClassicGroupMember>,
 }
 
-/// A member with what it was assigned.
+/// A member with its subscription and assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's GroupMetadataValue")]
 pub struct ClassicGroupMember {
@@ -32,12 +33,12 @@ pub struct ClassicGroupMember {
     pub group_instance_id: Option<InstanceId>,
     pub client_id: String,
     pub client_host: String,
-    /// That of the session where the version has no such field.
+    /// Equals the session timeout in versions without this field.
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// Of the protocol that the group settled on. Never a slice of a request's frame.
+    /// The metadata for the selected protocol. Never a slice of a request frame.
     pub subscription: Bytes,
-    /// As the leader sent it. Never a slice of a request's frame.
+    /// The assignment as the leader sent it. Never a slice of a request frame.
     pub assignment: Bytes,
 }
 

@@ -1,8 +1,9 @@
-//! Types 3 to 8 and 16: a group of the new protocol (KIP-848). All values are of version 0, which is flexible; what later
-//! releases added are tagged fields.
+//! Types 3 to 8 and 16: a consumer group (KIP-848). All values have version 0, which is flexible;
+//! later Kafka releases added tagged fields.
 //!
-//! Kafka's definitions of types 5 and 8 give `null` as the default of a tagged field, but its generated code takes the empty
-//! value for it: that one is left out, and null is written down.
+//! Kafka's schemas for types 5 and 8 declare `null` as the default of a tagged field, but its
+//! generated code treats the empty value as the default. So the empty value is omitted and null is
+//! written explicitly.
 
 use bytes::Bytes;
 
@@ -16,7 +17,7 @@ use crate::types::{PartitionIndex, Timestamp, TopicId, TopicName};
 #[expect(missing_docs, reason = "fields are named as in Kafka's ConsumerGroupMetadataValue")]
 pub struct ConsumerGroupValue {
     pub epoch: i32,
-    /// Tag 0: hash over the subscribed topics; 0 where Kafka before 4.1 wrote the record.
+    /// Tag 0: the hash of the subscribed topics; 0 in records of Kafka before 4.1.
     pub metadata_hash: i64,
 }
 
@@ -32,11 +33,11 @@ pub struct ConsumerMemberValue {
     pub subscribed_topic_regex: Option<String>,
     pub rebalance_timeout_ms: i32,
     pub server_assignor: Option<String>,
-    /// Of a member that speaks the classic protocol. Tag 0.
+    /// Tag 0: present for a member of the classic protocol.
     pub classic: Option<ClassicMemberMetadata>,
 }
 
-/// What a member of the classic protocol brought along.
+/// The metadata of a classic member in a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's ConsumerGroupMemberMetadataValue")]
 pub struct ClassicMemberMetadata {
@@ -53,7 +54,7 @@ pub struct ClassicMemberMetadata {
 )]
 pub struct TargetAssignmentValue {
     pub assignment_epoch: i32,
-    /// Tag 0: when it was made; 0 if nobody knows, and where Kafka before 4.3 wrote the record.
+    /// Tag 0: when the assignment was computed; 0 if unknown, as in records of Kafka before 4.3.
     pub assignment_timestamp: Timestamp,
 }
 
@@ -76,20 +77,21 @@ pub struct TargetMemberValue {
 pub struct CurrentAssignmentValue {
     pub member_epoch: i32,
     pub previous_member_epoch: i32,
-    /// Kafka's `MemberState`: 0 stable, 1 unrevoked partitions, 2 unreleased partitions, 127 unknown.
+    /// Kafka's `MemberState`: 0 stable, 1 unrevoked partitions, 2 unreleased partitions, 127
+    /// unknown.
     pub state: i8,
     pub assigned_partitions: Vec<AssignedTopic>,
     pub partitions_pending_revocation: Vec<AssignedTopic>,
 }
 
-/// Partitions of a topic.
+/// The assigned partitions of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignedTopic {
-    /// Which topic.
     pub topic_id: TopicId,
-    /// In rising order.
+    /// In ascending order.
     pub partitions: Vec<PartitionIndex>,
-    /// Tag 0 of the current assignment since Kafka 4.4: the epoch at which each partition was assigned. Empty if absent.
+    /// Tag 0 of the current assignment since Kafka 4.4: the epoch at which each partition was
+    /// assigned. Empty if absent.
     pub assignment_epochs: Vec<i32>,
 }
 
@@ -101,12 +103,12 @@ pub struct AssignedTopic {
 )]
 pub struct RegularExpressionValue {
     pub topics: Vec<TopicName>,
-    /// Offset of the metadata that the topics were matched against.
+    /// The metadata offset at which the expression was resolved.
     pub version: i64,
     pub timestamp: Timestamp,
 }
 
-/// What a tagged nullable struct begins with where it is not null.
+/// The marker that precedes a non-null tagged struct.
 const PRESENT: u32 = 1;
 
 impl RecordValue for ConsumerGroupValue {
@@ -318,7 +320,7 @@ fn read_tag_0(tag: u32, read: impl FnOnce() -> Result<(), WireError>) -> Result<
     }
 }
 
-/// Names of topics. Kafka takes any text for one; those that no topic can have are left out.
+/// Reads topic names. Kafka accepts any string here; invalid names are dropped.
 fn topic_names(r: &mut StructReader<'_>) -> Result<Vec<TopicName>, WireError> {
     let names = r.array_of(|r| r.text().map(|name| TopicName::new(name).ok()))?;
     Ok(names.into_iter().flatten().collect())

@@ -1,8 +1,10 @@
-//! The records of `__consumer_offsets` (Kafka's `group-coordinator/src/main/resources/common/message`).
+//! The records of `__consumer_offsets` (Kafka's
+//! `group-coordinator/src/main/resources/common/message`).
 //!
-//! A key is an `i16` record type and the fields of that type, strings with an `i16` length; a value is an `i16` version and
-//! the fields of that version, in the encoding of [`crate::types::wire`]. A null value is a tombstone. Types that are not listed here (share and streams groups) are
-//! skipped when they are read, and stay in the log.
+//! A key is an `i16` record type followed by that type's fields, with `i16` string lengths. A value
+//! is an `i16` version followed by that version's fields, in the encoding of
+//! [`crate::types::wire`]. A null value is a tombstone. Other types (share and streams groups) are
+//! skipped on replay and stay in the log.
 
 mod classic_group;
 mod consumer_group;
@@ -33,45 +35,43 @@ pub enum GroupRecord {
         partition: PartitionIndex,
         value: Option<OffsetCommitValue>,
     },
-    /// Type 2: a group of the classic protocol, with its members and their assignments.
+    /// Type 2: a classic group with its members and their assignments.
     ClassicGroup { group: GroupId, value: Option<ClassicGroupValue> },
-    /// Type 3: the epoch of a group of the new protocol.
+    /// Type 3: the epoch of a consumer group.
     ConsumerGroup { group: GroupId, value: Option<ConsumerGroupValue> },
-    /// Type 4: what Kafka before 4.1 knew of the partitions of subscribed topics. Read and forgotten, written as a
-    /// tombstone where an older Kafka left one.
+    /// Type 4: the partition metadata that Kafka stored before 4.1. The value is ignored, and the
+    /// record is deleted with a tombstone.
     ConsumerGroupPartitions { group: GroupId, is_tombstone: bool },
-    /// Type 5: a member and what it subscribes to.
+    /// Type 5: a member's metadata and subscription.
     ConsumerMember { group: GroupId, member: MemberId, value: Option<ConsumerMemberValue> },
     /// Type 6: the epoch of the target assignment.
     TargetAssignment { group: GroupId, value: Option<TargetAssignmentValue> },
     /// Type 7: a member's part of the target assignment.
     TargetMember { group: GroupId, member: MemberId, value: Option<TargetMemberValue> },
-    /// Type 8: what a member has and what it still has to let go.
+    /// Type 8: a member's assigned partitions and those pending revocation.
     CurrentAssignment { group: GroupId, member: MemberId, value: Option<CurrentAssignmentValue> },
     /// Type 16: the topics that a regular expression matched.
     RegularExpression { group: GroupId, expression: String, value: Option<RegularExpressionValue> },
 }
 
-/// The value of one type of record.
+/// The value of one record type.
 trait RecordValue: Sized {
-    /// The newest version that is read.
+    /// The newest version that can be decoded.
     const NEWEST: i16 = 0;
     /// The first version in the flexible encoding.
     const FIRST_FLEXIBLE: i16 = 0;
 
-    /// The version that it is written in.
+    /// The version in which this value is encoded.
     fn version(&self) -> i16 {
         0
     }
 
-    /// Its fields.
     fn encode(&self, version: i16, w: &mut StructWriter);
 
-    /// The reverse.
     fn decode(version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError>;
 }
 
-/// Key and value as Kafka 4.4 writes them.
+/// Serializes a record exactly as Kafka 4.4 does.
 pub fn encode(record: &GroupRecord) -> KeyValue {
     use GroupRecord as R;
     let (key, value) = match record {
@@ -104,15 +104,16 @@ pub fn encode(record: &GroupRecord) -> KeyValue {
     KeyValue { key: key.into_bytes(), value }
 }
 
-/// `None` for a type that is not listed here, and for offsets of a topic that cannot exist.
+/// Deserializes a record. Returns `None` for an unknown type, and for an offset with an invalid
+/// topic name.
 ///
-/// Never panics, and allocates no more than a small multiple of the bytes. What follows the last field is ignored, as Kafka
-/// does: a log that it can load must load here.
+/// Never panics, and allocates at most a small multiple of the input. Trailing bytes are ignored,
+/// as in Kafka, so that any log that Kafka loads also loads here.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, InvalidRecord> {
     let mut key = StructReader::inflexible(key);
-    let kind = key.i16().map_err(|error| InvalidRecord(format!("the key: {error}")))?;
+    let kind = key.i16().map_err(|error| InvalidRecord(format!("invalid record key: {error}")))?;
     decode_type(kind, &mut key, value)
-        .map_err(|error| InvalidRecord(format!("a record of type {kind}: {error}")))
+        .map_err(|error| InvalidRecord(format!("invalid record of type {kind}: {error}")))
 }
 
 fn decode_type(
@@ -152,7 +153,7 @@ fn decode_type(
 enum Unreadable {
     #[error(transparent)]
     Malformed(#[from] WireError),
-    #[error("version {0} of the value is unknown, a newer Kafka wrote it")]
+    #[error("unknown value version {0}; it was probably written by a newer Kafka")]
     Version(i16),
 }
 
@@ -183,7 +184,7 @@ fn decode_value<V: RecordValue>(value: Option<&[u8]>) -> Result<Option<V>, Unrea
         return Err(Unreadable::Version(version));
     }
     let flexible = version >= V::FIRST_FLEXIBLE;
-    // The version was just read.
+    // Cannot panic: the version was just read.
     let body = &bytes[size_of::<i16>()..];
     let mut reader =
         if flexible { StructReader::new(body) } else { StructReader::inflexible(body) };

@@ -1,13 +1,13 @@
 //! Types 0 and 1: a committed offset.
 //!
-//! Value: v0 and v2 `offset i64, metadata string, commit timestamp i64`; v1 the same and `expire timestamp i64`; v3
-//! `offset i64, leader epoch i32, metadata string, commit timestamp i64`; v4 v3 in the flexible encoding, with the topic's
-//! id as tag 0.
+//! Value: v0 and v2 are `offset i64, metadata string, commit timestamp i64`; v1 adds `expire
+//! timestamp i64`; v3 is `offset i64, leader epoch i32, metadata string, commit timestamp i64`; v4
+//! is v3 in the flexible encoding, with the topic id as tag 0.
 //!
-//! Written as by Kafka 4.1 and later: v1 if the offset says when it expires, else v4. Every Kafka since 3.5 reads v4 and
-//! skips a tag that it does not know (KIP-915), so that nothing is gained by the older v3.
+//! Written as by Kafka 4.1 and later: v1 if the offset has an expire timestamp, else v4. Every
+//! Kafka since 3.5 reads v4 and skips unknown tags (KIP-915), so v3 has no advantage.
 //!
-//! v1 has no field for the topic's id, so its 16 bytes follow the last field, where Kafka ignores
+//! v1 has no field for the topic id, so its 16 bytes follow the last field, where Kafka ignores
 //! them (docs/decisions/18-coordinator-state.md).
 
 use super::RecordValue;
@@ -19,13 +19,13 @@ use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 #[expect(missing_docs, reason = "fields are named as in Kafka's OffsetCommitValue")]
 pub struct OffsetCommitValue {
     pub offset: Offset,
-    /// [`LeaderEpoch::NONE`] if the consumer did not say.
+    /// [`LeaderEpoch::NONE`] if the consumer did not provide one.
     pub leader_epoch: LeaderEpoch,
     pub metadata: String,
     pub commit_timestamp: Timestamp,
-    /// Set by clients of OffsetCommit 2 to 4 that gave a retention time.
+    /// Set when an OffsetCommit v2 to v4 request specifies a retention time.
     pub expire_timestamp: Option<Timestamp>,
-    /// Zero where the record was written before topics had ids in it.
+    /// Zero in records that predate topic ids.
     pub topic_id: TopicId,
 }
 

@@ -1,4 +1,4 @@
-//! Against records that Apache Kafka wrote, and what it says they are.
+//! Tests against records that Apache Kafka wrote, and Kafka's own decoding of them.
 
 use std::io::Read;
 
@@ -58,7 +58,7 @@ fn what_kafka_wrote_is_read_as_kafka_reads_it() {
         };
         let (key, value) = as_kafka_prints(&record);
         assert_eq!(key, golden.line["keyData"], "{}", golden.line);
-        // What a value of type 4 says is not kept.
+        // The value of type 4 is ignored.
         let expected = golden.line.get("data").filter(|_| golden.kind() != 4);
         let same = agree(&value, expected.unwrap_or(&Value::Null));
         assert!(same, "{value} {}", golden.line);
@@ -73,12 +73,12 @@ fn what_is_written_is_kafkas_to_the_byte() {
         let newest = match golden.kind() {
             1 => [None, Some(1), Some(4)].contains(&golden.version()),
             2 => [None, Some(3)].contains(&golden.version()),
-            // The values of type 4 are forgotten.
+            // The value of type 4 is ignored, so only its tombstone round-trips.
             4 => golden.version().is_none(),
             0 => false,
             _ => true,
         };
-        // An offset of version 1 that never expires is written as one of version 4.
+        // A v1 offset without an expire timestamp is rewritten as v4.
         if newest && golden.line["data"]["expireTimestamp"] != json!(-1) {
             let expected = KeyValue { key: golden.key.clone(), value: golden.value.clone() };
             assert_eq!(encode(&record), expected, "{}", golden.line);
@@ -145,7 +145,7 @@ fn the_empty_list_of_partitions_of_kafka_4_0_is_written() {
     assert_eq!(bytes.value, Some(vec![0, 0, 1, 0]));
 }
 
-/// Every field that Kafka prints is the same here, and what an older version lacks has its default.
+/// True if every field that Kafka prints is equal, and every field that it lacks has its default.
 fn agree(ours: &Value, kafkas: &Value) -> bool {
     match (ours, kafkas) {
         (Value::Object(ours), Value::Object(kafkas)) => {

@@ -1,9 +1,10 @@
 //! Encodes the records of a burst and appends them in batches of bounded size.
 //!
-//! A record repeats its group id, so its encoded form can be a thousand times what it takes in
-//! memory. Only one batch is encoded at a time. The records of a turn stay in one batch, and so
-//! survive a crash together, except for independent ones (`Machine::may_start_batch`) in a turn that
-//! exceeds [`BATCH_BYTES_TARGET`], and a turn that the memory budget could not encode at once.
+//! Each record repeats its group id, so its encoded form can be a thousand times larger than it is
+//! in memory. Only one batch is therefore encoded at a time. The records of a turn stay in one
+//! batch, which makes them atomic. There are two exceptions: independent records
+//! (`Machine::may_start_batch`) in a turn that exceeds [`BATCH_BYTES_TARGET`], and a turn too large
+//! for the memory budget to encode at once.
 
 use super::log::{Append, LogBatch, ShardLogError};
 use super::shard::Shard;
@@ -15,10 +16,11 @@ use crate::coordinator::machine::{
 /// A batch of this size is appended at the next turn boundary.
 const BATCH_BYTES_TARGET: usize = BATCH_BYTES_MAX / 2;
 
-/// Only records that belong together make a larger batch. The rest of Kafka's limit is for the batch header.
+/// Only records that must be atomic form a larger batch. The rest of Kafka's limit is left for the
+/// batch header.
 const BATCH_BYTES_MAX: usize = DEFAULT_MESSAGE_BYTES_MAX - 1024;
 
-/// The effects of turns that have been decided but not yet appended.
+/// The output of turns that have run but are not yet appended.
 pub(super) struct Decided<M: Machine> {
     pub(super) effects: Effects<M>,
     /// The number of writes after each turn, ascending.
@@ -31,7 +33,7 @@ impl<M: Machine> Default for Decided<M> {
     }
 }
 
-/// Encoded writes for one call to the log. Neighbours of one producer share a batch.
+/// The encoded writes for one call to the log. Consecutive records of one producer share a batch.
 #[derive(Default)]
 struct Chunk {
     batches: Vec<LogBatch>,
@@ -55,7 +57,7 @@ impl Chunk {
 }
 
 impl<M: Machine> Shard<M> {
-    /// Appends `writes`, of which there is at least one. After an error a prefix may be in the log.
+    /// Appends `writes`, which must not be empty. After an error, a prefix may be in the log.
     pub(super) async fn append(
         &self,
         writes: Vec<Write<M::Record>>,
@@ -101,7 +103,7 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// A write as a batch of its own, and at most how many bytes it adds to a batch.
+/// Encodes a write as a single-entry batch, and returns an upper bound on its size within a batch.
 fn encode<M: Machine>(write: Write<M::Record>) -> (LogBatch, usize) {
     let (producer, record) = match write {
         Write::Marker(marker) => return (LogBatch::Marker(marker), RECORD_OVERHEAD_BYTES),

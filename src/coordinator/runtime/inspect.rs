@@ -1,7 +1,7 @@
 //! Read-only access to the state of a shard, for listings and metrics.
 //!
-//! An inspection may walk millions of entries, so it runs on the blocking pool. The shard's commands
-//! wait meanwhile; other shards and the async threads do not.
+//! An inspection may walk millions of entries, so it runs on the blocking pool. The shard's
+//! commands wait meanwhile; other shards and the async threads do not.
 
 use std::future::Future;
 
@@ -11,7 +11,7 @@ use super::{CallError, Coordinator, LogFuture, ShardLogError, Written};
 use crate::coordinator::machine::{Machine, Now};
 use crate::types::PartitionIndex;
 
-/// What an inspection sees.
+/// The state that an inspection can read.
 pub(crate) struct ShardView<'a, M: Machine> {
     pub(crate) machine: &'a M,
     pub(crate) hard: &'a M::Hard,
@@ -29,7 +29,8 @@ pub(crate) struct Inspected<T> {
 }
 
 impl<T> Inspected<T> {
-    /// The result once the records behind it are durable: for responses to clients.
+    /// Returns the result once the records that it reflects are durable, as responses to clients
+    /// require.
     pub(crate) async fn durable(self) -> Result<T, CallError> {
         if let Some(durable) = self.durable {
             durable.await.map_err(|_| CallError::NotAvailable)?;

@@ -1,4 +1,4 @@
-//! Reading a shard from its log.
+//! Loads a shard by replaying its log.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::env::spawn_blocking;
 use crate::types::Offset;
 
 impl<M: Machine> Shard<M> {
-    /// Reads the log on the blocking pool; `None` if it cannot be read, which has been logged.
+    /// Replays the log on the blocking pool. Returns `None` on failure, which has been logged.
     pub(super) async fn read(self: &Arc<Self>) -> Option<Box<State<M>>> {
         if !self.log().exists() {
             return Some(self.state(Replay::default()));
@@ -38,19 +38,19 @@ impl<M: Machine> Shard<M> {
                 );
                 Some(self.state(replay))
             }
-            // The broker stops, and opens no more logs.
+            // The broker is shutting down and no longer opens logs.
             Ok(Err(_)) if self.is_closed() => None,
             Ok(Err(ShardLogError(error))) => {
                 tracing::error!(
                     coordinator,
                     shard,
                     error,
-                    "the coordinator's log cannot be read, so its groups or transactions are not served; loading is retried, and if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`"
+                    "failed to load coordinator shard; its groups or transactions are unavailable; will retry; if the log is corrupt, stop the broker and run `highwater repair --data-dir DIR`"
                 );
                 None
             }
             Err(panic) if panic.is_panic() => std::panic::resume_unwind(panic.into_panic()),
-            // The runtime is going away.
+            // The async runtime is shutting down.
             Err(_) => None,
         }
     }
@@ -93,11 +93,11 @@ impl<M: Machine> Replay<M> {
                     Some(producer) => Entry::Pending { producer, record },
                     None => Entry::Record(record),
                 },
-                // Of a kind that only others know: it stays in the log.
+                // An unknown record type is skipped and stays in the log.
                 Ok(None) => return,
-                // One record that nobody can read must not take every group of the shard with it.
+                // One corrupt record must not make the whole shard unavailable.
                 Err(error) => {
-                    tracing::error!(coordinator, shard, offset = logged.offset.get(), %error, "a record of the coordinator's log makes no sense and is skipped");
+                    tracing::error!(coordinator, shard, offset = logged.offset.get(), %error, "skipping invalid record while loading coordinator shard");
                     return;
                 }
             },

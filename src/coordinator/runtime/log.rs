@@ -1,4 +1,4 @@
-//! The log of a shard, as the runtime sees it.
+//! The interface through which the runtime reads and writes the log of a shard.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -7,25 +7,27 @@ use std::pin::Pin;
 use crate::coordinator::machine::{DEFAULT_MESSAGE_BYTES_MAX, KeyValue, LogProducer, Outcome};
 use crate::types::{Marker, Offset, ProducerId, ProducerIdAndEpoch, Timestamp};
 
-/// A boxed future of a log.
+/// A boxed future returned by a [`ShardLog`].
 pub type LogFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One partition of an internal topic.
 pub trait ShardLog: Debug + Send + Sync + 'static {
-    /// False if nothing was ever written, so that there is nothing to read. Never blocks.
+    /// False if the log has never been written, so there is nothing to replay. Never blocks.
     fn exists(&self) -> bool;
 
-    /// Hands every record and every end of a transaction to `each`, in order. Blocks.
+    /// Passes every record and transaction marker to `each`, in log order. Blocks.
     fn read(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError>;
 
-    /// What it knows of producers. Blocks; called after [`ShardLog::read`], while nobody appends.
+    /// The log's producer state. Blocks. Called after [`ShardLog::read`], with no concurrent
+    /// append.
     fn producers(&self) -> Result<Vec<LogProducer>, ShardLogError>;
 
-    /// Appends batches in their order; readers of the log see them in the order of the calls. If one of them fails the ones
-    /// before it may stay.
+    /// Appends batches in order; successive calls are also ordered. If one batch fails, the earlier
+    /// ones may remain in the log.
     fn append(&self, batches: Vec<LogBatch>, now: Timestamp) -> Append;
 
-    /// Waits until what was written is as durable as the topic asks; `None` if it is already.
+    /// Waits until `written` is as durable as the topic's config requires. Returns `None` if it
+    /// already is.
     fn durable(&self, written: Written) -> Option<LogFuture<Result<(), ShardLogError>>>;
 
     /// `max.message.bytes` of the topic. Never blocks.
@@ -34,63 +36,55 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     }
 }
 
-/// What is appended as one batch.
+/// The contents of one record batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogBatch {
-    /// Records, of the transaction of a producer if one is named.
+    /// Records, which are transactional if a producer is given.
     Records(Option<ProducerIdAndEpoch>, Vec<KeyValue>),
-    /// The end of a transaction.
+    /// A transaction marker.
     Marker(Marker),
 }
 
-/// The log cannot be used; the reason has been logged.
+/// The log cannot be read or written. The cause has been logged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ShardLogError(pub String);
 
-/// An append, done or to be done on a thread that may wait for the disk.
+/// An append that either completed inline or must wait for the disk.
 pub enum Append {
-    /// Done, without waiting for anything.
+    /// Completed without blocking.
     Done(Result<Written, ShardLogError>),
-    /// Happens while the future runs.
+    /// Runs on the blocking pool when the future is polled.
     Blocking(LogFuture<Result<Written, ShardLogError>>),
 }
 
-/// What an append has written.
+/// The result of a successful append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// Exclusive end of it.
+    /// The log end offset after the append.
     pub end: Offset,
-    /// Whether answers must wait until it is on disk.
+    /// True if responses must wait for an fsync.
     pub must_sync: bool,
 }
 
-/// An entry and where it lies.
+/// A replayed entry with its offset.
 #[derive(Clone, Copy, Debug)]
 pub struct LoggedEntry<'a> {
-    /// Its offset.
     pub offset: Offset,
-    /// What it is.
     pub entry: Logged<'a>,
 }
 
-/// What lies in the log.
+/// An entry as stored in the log.
 #[derive(Clone, Copy, Debug)]
 pub enum Logged<'a> {
     /// A record with a key.
     Record {
-        /// The key.
         key: &'a [u8],
         /// The value; `None` is a tombstone.
         value: Option<&'a [u8]>,
-        /// Whose transaction it belongs to, if any.
+        /// The producer id, if the record is transactional.
         transaction: Option<ProducerId>,
     },
-    /// The end of a transaction.
-    Marker {
-        /// Whose transaction.
-        producer: ProducerId,
-        /// How it ended.
-        outcome: Outcome,
-    },
+    /// A transaction marker.
+    Marker { producer: ProducerId, outcome: Outcome },
 }

@@ -1,9 +1,9 @@
-//! What the state of coordinators takes of the `coordinators` pool of the byte budget.
+//! Accounts for coordinator state in the `coordinators` pool of the memory budget.
 //!
-//! The state of a shard is what its log holds, so it is in memory whatever the budget says; only
-//! growth can be refused. When the pool is nearly full, idle transactional ids are expired early.
-//! When it is full, commands that would make a state larger are refused with an error that clients
-//! retry; known members, groups and offsets go on.
+//! The state of a shard mirrors its log, so it is loaded regardless of the budget; only growth can
+//! be rejected. When the pool is nearly full, idle transactional ids are expired early. When it is
+//! full, commands that would grow the state fail with a retriable error, while existing members,
+//! groups and offsets keep working.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,23 +15,25 @@ use tokio::sync::Notify;
 use crate::env::{ByteBudget, BytePermit, Pool};
 use crate::observe::{CoordinatorOf, Counter, LogInterval};
 
-/// Each coordinator may grow to the pool's limit divided by this, even if the other has filled the
-/// pool. Eviction starts when less than the same amount is free.
+/// Each coordinator may grow to the pool's limit divided by this, even if the other one has filled
+/// the pool. Eviction starts when less than that amount is free.
 const RESERVE_DIVISOR: usize = 16;
 
-/// One record may take the pool's limit divided by this: it is copied twice on its way to the log.
+/// One record may take the pool's limit divided by this, because it is copied twice on its way to
+/// the log.
 const RECORD_DIVISOR: usize = 4;
 
-/// Memory of all coordinators of a broker.
+/// The memory used by all coordinators of a broker.
 #[derive(Debug)]
 pub struct StateMemory {
     budget: Arc<ByteBudget>,
     limit_bytes: usize,
-    /// By all shards. Changes with the permit.
+    /// The total of all shards. Updated while `permit` is locked.
     bytes: AtomicUsize,
-    /// The part of `bytes` that shards of transactions take.
+    /// The part of `bytes` used by the transaction coordinator.
     transaction_bytes: AtomicUsize,
-    /// Covers them up to the limit: what was loaded beyond it must not keep requests out, those that delete groups included.
+    /// Covers `bytes` only up to the pool's limit, so that state loaded beyond the limit does not
+    /// block requests, including those that delete groups.
     permit: Mutex<BytePermit>,
     pressure: Notify,
     evictions: Counter,
@@ -40,7 +42,7 @@ pub struct StateMemory {
 }
 
 impl StateMemory {
-    /// Nothing yet.
+    /// Creates the accounting with no memory in use.
     pub fn new(budget: Arc<ByteBudget>) -> Arc<Self> {
         let pool = budget.pool(Pool::Coordinators);
         Arc::new(Self {
@@ -48,7 +50,7 @@ impl StateMemory {
             limit_bytes: pool.limit_bytes(),
             bytes: AtomicUsize::new(0),
             transaction_bytes: AtomicUsize::new(0),
-            permit: Mutex::new(pool.try_take(0).expect("nothing always fits")),
+            permit: Mutex::new(pool.try_take(0).expect("an empty permit is always available")),
             pressure: Notify::new(),
             evictions: Counter::default(),
             eviction_warning: LogInterval::new(),
@@ -56,17 +58,17 @@ impl StateMemory {
         })
     }
 
-    /// Bytes that the states take.
+    /// The memory used by all shards.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes of them that count against the budget.
+    /// The part of [`Self::bytes`] that is charged to the budget.
     pub fn counted_bytes(&self) -> usize {
         self.permit.lock().bytes()
     }
 
-    /// Transactional ids that were expired early because memory was nearly exhausted.
+    /// The number of transactional ids expired early because memory was nearly exhausted.
     pub(crate) fn evictions(&self) -> u64 {
         self.evictions.get()
     }
@@ -82,7 +84,8 @@ impl StateMemory {
             && (all < self.limit_bytes || own < self.reserve_bytes())
     }
 
-    /// True if the pool is nearly full and transactional ids take enough of it to be worth evicting.
+    /// True if the pool is nearly full and transactional ids take enough of it to be worth
+    /// evicting.
     pub(super) fn needs_eviction(&self) -> bool {
         self.bytes() > self.limit_bytes - self.reserve_bytes()
             && self.transaction_bytes.load(Ordering::Relaxed) > self.reserve_bytes() / 2
@@ -100,7 +103,7 @@ impl StateMemory {
         self.limit_bytes / RECORD_DIVISOR
     }
 
-    /// The most memory that the reply about one group may take.
+    /// The most memory that the response about one group may use.
     pub(super) fn reply_bytes_max(&self) -> usize {
         self.budget.limit_bytes() / 2
     }
@@ -122,12 +125,12 @@ impl StateMemory {
                 coordinator,
                 bytes = self.bytes(),
                 limit_bytes = self.limit_bytes,
-                "coordinator memory is full: new groups, members, offsets or transactional ids are refused with COORDINATOR_NOT_AVAILABLE, and larger assignments wait; raise highwater.memory.bytes, delete unused groups or lower offsets.retention.minutes"
+                "coordinator memory is full: rejecting new groups, members, offsets and transactional ids with COORDINATOR_NOT_AVAILABLE and postponing larger assignments; raise highwater.memory.bytes, delete unused groups or lower offsets.retention.minutes"
             );
         }
     }
 
-    /// One shard's part, which is nothing yet; what it is is shown in `shown`.
+    /// Creates the share of one shard, initially empty. Its size is published in `published`.
     pub(super) fn share(
         self: &Arc<Self>,
         coordinator: CoordinatorOf,
@@ -158,7 +161,7 @@ impl StateMemory {
     }
 }
 
-/// What the state of one shard takes; given back when the state goes.
+/// The memory used by one shard, released on drop.
 #[derive(Debug)]
 pub(super) struct StateShare {
     memory: Arc<StateMemory>,
@@ -168,7 +171,7 @@ pub(super) struct StateShare {
 }
 
 impl StateShare {
-    /// Publishes what the state takes now.
+    /// Publishes the current size of the shard's state.
     pub(super) fn set(&mut self, bytes: usize) {
         // Most turns change nothing, and take no lock.
         if bytes != self.bytes {
@@ -220,7 +223,11 @@ mod tests {
         assert_eq!((memory.bytes(), budget.used_bytes()), (40, 40));
         assert!(memory.has_room(Groups));
         other.set(70);
-        assert_eq!((memory.bytes(), budget.used_bytes()), (100, 50), "half is for requests");
+        assert_eq!(
+            (memory.bytes(), budget.used_bytes()),
+            (100, 50),
+            "half of the budget is left for requests"
+        );
         assert!(!memory.has_room(Groups));
         assert_eq!(shown[1].load(Ordering::Relaxed), 70);
         drop(other);

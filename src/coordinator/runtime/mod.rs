@@ -1,23 +1,28 @@
-//! Gives each shard its log, its mailbox and its timers.
+//! The coordinator runtime: gives each shard a log, a mailbox and timers (Kafka's
+//! `CoordinatorRuntime`).
 //!
 //! # Threads
-//! Whoever calls puts a command into the mailbox of the shard (a short lock) and gets a future of the answer. A mailbox that
-//! was empty starts a task, the runner, which owns the shard's state while it runs: it takes what has gathered in the
-//! mailbox, lets the state machine decide command after command, appends all their records as one batch, and ends when the
-//! mailbox is empty. The task switch is what makes bursts: the commands of connections that are ready at the same time meet
-//! in one batch. An idle shard is a few words; it has no task.
 //!
-//! Answers leave the runner with the log position that they depend on, which is the end of everything the shard had
-//! appended; the caller's future waits until that is durable. The runner goes on meanwhile. Errands leave in the same way.
+//! A caller puts a command into the shard's mailbox under a short lock and gets a future of the
+//! response. The first command starts a task, the runner, which owns the shard's state while it
+//! runs. The runner takes a burst of queued commands, executes them in order, appends their records
+//! together, and exits when the mailbox is empty. Bursts form because of the task switch: commands
+//! from connections that are ready at the same time share a batch. An idle shard has no task.
 //!
-//! After each turn the shard publishes what its state takes (`memory`). While the byte budget has no room for more, commands
-//! that would make the state larger are refused. Before that, idle transactional ids are expired early.
+//! Each response leaves the runner with the shard's log end offset, and the caller's future waits
+//! until that offset is durable. The runner continues meanwhile. Effects are released in the same
+//! way.
 //!
-//! Turns that may compute for long, and inspections (`inspect`), take the state to the blocking pool.
+//! After each turn the shard publishes its memory use (`memory`). When the pool is nearly full,
+//! idle transactional ids are expired early; when it is full, commands that would grow the state
+//! are rejected.
 //!
-//! A shard is read from its log when its first command comes, on the blocking pool. If an append fails, state and log
-//! disagree: the state is thrown away, everyone who waits is sent away, and the next command has the log read again, or an alarm
-//! if none comes: what is under way must go on.
+//! CPU-intensive turns and inspections (`inspect`) move the state to the blocking pool.
+//!
+//! A shard is loaded from its log on the blocking pool when its first command arrives. If an append
+//! fails, the state no longer matches the log, so the shard is unloaded and all waiting callers get
+//! an error. The next command reloads it, or else a scheduled wakeup does, so that open
+//! transactions still time out and complete.
 
 mod append;
 mod inspect;
@@ -53,7 +58,7 @@ use crate::types::PartitionIndex;
 #[cfg(test)]
 mod tests;
 
-/// The pause between two rounds of eviction while memory stays nearly exhausted.
+/// The delay between two eviction rounds while memory stays nearly exhausted.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The shards of one internal topic.
@@ -63,54 +68,54 @@ pub struct Coordinator<M: Machine> {
     alarm_task: JoinHandle<()>,
 }
 
-/// What a coordinator needs.
+/// The dependencies of a [`Coordinator`].
 pub struct NewCoordinator<M: Machine> {
-    /// Clocks and random ids.
     pub env: Env,
-    /// Where its work is counted.
     pub metrics: Arc<Metrics>,
-    /// What it is counted as.
+    /// The label under which this coordinator appears in metrics and logs.
     pub coordinates: CoordinatorOf,
-    /// What its state takes of the byte budget, shared by all coordinators of the broker.
+    /// The memory accounting shared by all coordinators of the broker.
     pub memory: Arc<StateMemory>,
-    /// The newest metadata.
+    /// Returns the current metadata image.
     pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
-    /// Makes the state machine of a shard.
+    /// Creates the state machine of a shard.
     pub machine: Box<dyn Fn() -> M + Send + Sync>,
-    /// The log of a shard.
+    /// Returns the log of a shard.
     pub log: Box<dyn Fn(PartitionIndex) -> Arc<dyn ShardLog> + Send + Sync>,
-    /// Takes the errands of a shard, whose number it is told; never blocks.
+    /// Receives the effects that a shard emits. Must not block.
     pub errands: Box<dyn Fn(PartitionIndex, M::Errand) + Send + Sync>,
 }
 
-/// What all shards share.
+/// The state shared by all shards.
 struct World<M: Machine> {
     parts: NewCoordinator<M>,
     alarms: Arc<Alarms>,
 }
 
-/// Why a command was not answered by the state machine. All of it passes: clients ask for the coordinator again and retry.
+/// Why a command got no response from the state machine. All of these are transient: clients look
+/// up the coordinator again and retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The shard's log cannot be read or written.
-    #[error("the coordinator's log cannot be used at the moment")]
+    #[error("the coordinator's log is unavailable")]
     NotAvailable,
-    /// More commands wait for the shard than it takes.
-    #[error("the coordinator has more requests than it can take")]
+    /// The shard's mailbox is full.
+    #[error("the coordinator's request queue is full")]
     Overloaded,
-    /// The command would make the state larger, and the byte budget has no room for that.
-    #[error("the coordinator has no memory for more (highwater.memory.bytes)")]
+    /// The command would grow the state, and the coordinator memory pool is full.
+    #[error("coordinator memory is full; raise highwater.memory.bytes")]
     NoMemory,
-    /// The broker stops, or the shard was thrown away while the command waited.
-    #[error("the coordinator has given the request up")]
+    /// The broker is shutting down, or the shard was unloaded while the command was pending.
+    #[error("the request was cancelled because the coordinator was unloaded or is shutting down")]
     GivenUp,
 }
 
-/// An answer on its way, with what must be durable before it leaves.
+/// A response, and the append that must be durable before it is sent.
 type Answer<M> = Result<(<M as Machine>::Reply, Option<Written>), CallError>;
 
 impl<M: Machine> Coordinator<M> {
-    /// A coordinator whose shards are read when they are first used. Called inside the async runtime.
+    /// Creates a coordinator whose shards are loaded on first use. Must be called inside the async
+    /// runtime.
     pub fn new(parts: NewCoordinator<M>) -> Arc<Self> {
         let alarms = Arc::new(Alarms::new(Arc::clone(&parts.env.clock)));
         let world = Arc::new(World { parts, alarms: Arc::clone(&alarms) });
@@ -148,7 +153,7 @@ impl<M: Machine> Coordinator<M> {
         }
     }
 
-    /// Shards below the average size are spared: their oldest entries are not the cause.
+    /// Shards below the average size are skipped, because they are not the cause of the pressure.
     fn evict_from_large_shards(&self) {
         let shards = self.shards.read().clone();
         let bytes = |shard: &Arc<Shard<M>>| shard.state_bytes.load(Ordering::Relaxed);
@@ -156,8 +161,8 @@ impl<M: Machine> Coordinator<M> {
         shards.iter().filter(|shard| bytes(shard) >= average.max(1)).for_each(Shard::evict_idle);
     }
 
-    /// Sends a command to a shard. It is queued before this returns, behind those that came earlier; the future may be
-    /// dropped, the command is carried out nevertheless.
+    /// Sends a command to a shard. It is queued before this returns, after all earlier commands,
+    /// and is executed even if the future is dropped.
     pub fn call(
         &self,
         shard: PartitionIndex,
@@ -167,7 +172,7 @@ impl<M: Machine> Coordinator<M> {
         let (sender, receiver) = oneshot::channel();
         shard.queue(command, sender);
         async move {
-            // A sender that was dropped belonged to a state that was thrown away.
+            // The sender is dropped when the shard is unloaded.
             let (reply, written) = receiver.await.unwrap_or(Err(CallError::GivenUp))?;
             if let Some(durable) = written.and_then(|written| shard.log().durable(written)) {
                 durable.await.map_err(|_| CallError::NotAvailable)?;
@@ -176,7 +181,7 @@ impl<M: Machine> Coordinator<M> {
         }
     }
 
-    /// About how much memory the state of a shard takes; 0 while it is not there.
+    /// The estimated memory used by a shard; 0 while it is not loaded.
     pub fn state_bytes(&self, shard: PartitionIndex) -> usize {
         let index = usize::try_from(shard.get()).ok();
         let shards = self.shards.read();
@@ -184,18 +189,18 @@ impl<M: Machine> Coordinator<M> {
         shard.map_or(0, |shard| shard.state_bytes.load(Ordering::Relaxed))
     }
 
-    /// Reads a shard's log now rather than with its first command, so that its timers run.
+    /// Loads a shard now rather than on its first command, so that its timers run.
     pub fn load(&self, shard: PartitionIndex) {
         self.shard(shard).load();
     }
 
-    /// Tells the shards that are in memory of changed metadata.
+    /// Notifies the loaded shards of a metadata change.
     pub fn image_changed(&self) {
         let shards = self.shards.read().clone();
         shards.iter().for_each(|shard| shard.image_changed());
     }
 
-    /// Refuses further commands and sends everyone away who waits.
+    /// Rejects further commands and fails all pending ones.
     pub fn close(&self) {
         self.alarm_task.abort();
         let shards = self.shards.read().clone();

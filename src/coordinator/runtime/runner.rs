@@ -1,4 +1,4 @@
-//! The task that works on a shard while there is something to do.
+//! The runner: the task that executes a shard's commands while its mailbox is not empty.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,31 +14,34 @@ use crate::env;
 use crate::metadata::Image;
 use crate::types::Uuid;
 
-/// Commands that go into one batch: enough to share its cost, few enough for other tasks to have their turn.
+/// The most commands per burst: enough to amortize the append, few enough not to starve other
+/// tasks.
 const BURST_MAX: usize = 512;
 
-/// A burst appends what it has decided once that many records wait in memory.
+/// A burst appends early once this many records are buffered.
 const PENDING_WRITES_MAX: usize = 16_384;
 
-/// Time after a failure for which commands are refused without another try: a broken disk is not asked for each of them.
+/// After a failed load, commands are rejected for this long without another attempt, to spare a
+/// failing disk.
 const REST_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// Time after a failed append for which a shard stays thrown away although nobody asks for it.
+/// After a failed append, the shard is reloaded after this long even if no command arrives.
 const READ_AFTER_FAILED_APPEND: Duration = Duration::from_secs(2);
 
-/// The same after it could not be read, or its runner has panicked.
+/// The same delay after a failed load or a panic of the runner.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-/// An answer whose caller has been found.
+/// A response with the channel to its caller.
 type Addressed<M> = (oneshot::Sender<Answer<M>>, <M as Machine>::Reply);
 
 impl<M: Machine> Shard<M> {
-    /// Works until the mailbox is empty.
+    /// Processes bursts until the mailbox is empty.
     pub(super) async fn run(self: Arc<Self>) {
         let guard = CrashGuard(&self);
         let mut work = self.wake();
         while let Some(burst) = self.next_burst(BURST_MAX, &mut work) {
-            // Changed metadata are no reason to read a log. An alarm is one: the shard had timers before it was thrown away.
+            // A metadata change does not load a shard. A wakeup does, because the shard had timers
+            // before it was unloaded.
             let Nudges { load, timers, .. } = burst.nudges;
             let is_asked = !burst.commands.is_empty() || !burst.inspections.is_empty();
             let needed = load || timers || is_asked;
@@ -52,14 +55,14 @@ impl<M: Machine> Shard<M> {
             if work.state.is_none() && needed {
                 self.read_again_later(&work);
             }
-            // Others are served between two bursts, and more commands gather.
+            // Let other tasks run, and more commands accumulate, between two bursts.
             tokio::task::yield_now().await;
         }
         std::mem::forget(guard);
     }
 
-    /// What is under way must go on although no command may ever come: transactions that are open have to be aborted at their
-    /// time, and those that are prepared ended.
+    /// Schedules a reload. Even if no command arrives, open transactions must time out and prepared
+    /// ones must complete.
     fn read_again_later(&self, work: &Rest<M>) {
         let due = match work.failed_at {
             Some(at) => at.saturating_add(READ_AGAIN_AFTER),
@@ -68,7 +71,7 @@ impl<M: Machine> Shard<M> {
         self.set_alarm(due);
     }
 
-    /// Reads the shard, unless that has failed just before.
+    /// Loads the shard, unless a load has failed within [`LOAD_BACKOFF`].
     async fn fetch_state(self: &Arc<Self>, failed_at: Option<Duration>) -> Rest<M> {
         let now = self.now().monotonic;
         if failed_at.is_some_and(|at| now < at + REST_AFTER_FAILURE) {
@@ -85,7 +88,7 @@ impl<M: Machine> Shard<M> {
         Rest { state: self.finish(state, decided).await, failed_at: None }
     }
 
-    /// Decides everything in the burst, appends, answers. `None` if an append failed.
+    /// Executes a burst, appends its records and responds. Returns `None` if an append failed.
     async fn work(
         self: &Arc<Self>,
         state: Box<State<M>>,
@@ -142,7 +145,7 @@ impl<M: Machine> Shard<M> {
         self.finish(state, decided).await
     }
 
-    /// False for a command that would make the state larger while there is no memory for that.
+    /// False if the command would grow the state while the memory pool is full.
     fn may_carry_out(&self, state: &State<M>, command: &M::Command) -> bool {
         let NewCoordinator { memory, coordinates, .. } = &self.world.parts;
         memory.has_room(*coordinates)
@@ -150,7 +153,7 @@ impl<M: Machine> Shard<M> {
             || self.admit_growth()
     }
 
-    /// False, counted and logged, while there is no memory for more state.
+    /// False while the memory pool is full. A rejection is counted and logged.
     fn admit_growth(&self) -> bool {
         let NewCoordinator { memory, metrics, coordinates, .. } = &self.world.parts;
         if memory.has_room(*coordinates) {
@@ -161,15 +164,17 @@ impl<M: Machine> Shard<M> {
         false
     }
 
-    /// Changes of metadata, timers and memory pressure.
+    /// Handles metadata changes, expired timers and memory pressure.
     fn heed(&self, state: &mut State<M>, image: &Image, nudges: Nudges, decided: &mut Decided<M>) {
         let now = self.now();
-        // New metadata is published before its nudge arrives; no command may see it earlier than this.
+        // A new image is published before its event arrives. No command may see it before
+        // `image_changed` has run.
         if nudges.image || state.image_end != image.end_offset {
             state.image_end = image.end_offset;
             self.turn(state, (image, now), decided, M::image_changed);
         }
-        // Whatever woke the shard: a timer that has run out comes before commands that arrived after its time.
+        // Fire expired timers on every burst, so that they precede the commands that arrived after
+        // their deadline.
         while let Some(timer) = state.timers.take_due(now.monotonic) {
             self.turn(state, (image, self.now()), decided, |machine, turn| {
                 machine.expired(turn, timer);
@@ -182,7 +187,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Appends what the turns have written and lets their answers go. `None` if the append failed.
+    /// Appends the records of the turns and releases their responses. Returns `None` if the append
+    /// failed.
     async fn finish(
         self: &Arc<Self>,
         mut state: Box<State<M>>,
@@ -196,7 +202,7 @@ impl<M: Machine> Shard<M> {
                 Ok(written) => state.written = Some(written),
                 Err(error) => {
                     let (coordinator, shard) = (self.coordinates(), self.number.get());
-                    tracing::error!(coordinator, shard, %error, "the coordinator's log cannot be written, the shard is read again");
+                    tracing::error!(coordinator, shard, %error, "failed to append to the coordinator's log; reloading the shard");
                     answers
                         .into_iter()
                         .for_each(|(sender, _)| answer(sender, Err(CallError::NotAvailable)));
@@ -213,7 +219,7 @@ impl<M: Machine> Shard<M> {
         Some(state)
     }
 
-    /// Lets errands go when the log is durable up to `written`.
+    /// Emits effects once the log is durable up to `written`.
     fn send_out(self: &Arc<Self>, errands: Vec<M::Errand>, written: Option<Written>) {
         if errands.is_empty() {
             return;
@@ -223,7 +229,8 @@ impl<M: Machine> Shard<M> {
             return errands.into_iter().for_each(|errand| send(self.number, errand));
         };
         let shard = Arc::clone(self);
-        // Detached: it ends with the sync. If that fails the directory is offline, and so is the shard.
+        // Detached: the task ends with the sync. If the sync fails, the log directory and the shard
+        // are offline.
         drop(env::spawn(async move {
             if durable.await.is_ok() {
                 let send = &shard.world.parts.errands;
@@ -300,20 +307,20 @@ fn refuse<M: Machine>(burst: Burst<M>) {
     burst.inspections.into_iter().for_each(|inspection| inspection(Err(error)));
 }
 
-/// Who no longer listens has nothing to be told.
+/// A caller that has dropped its future needs no response.
 fn answer<T>(sender: oneshot::Sender<T>, value: T) {
     drop(sender.send(value));
 }
 
-/// Frees a shard whose runner panics. Forgotten by a runner that ends as it should.
+/// Releases a shard whose runner panics. A runner that exits normally forgets the guard.
 struct CrashGuard<'a, M: Machine>(&'a Arc<Shard<M>>);
 
 impl<M: Machine> Drop for CrashGuard<'_, M> {
     fn drop(&mut self) {
-        // Dropped without a panic, it is the runtime that goes away.
+        // Without a panic, the guard is dropped only when the async runtime shuts down.
         if std::thread::panicking() {
             let (coordinator, shard) = (self.0.coordinates(), self.0.number.get());
-            tracing::error!(coordinator, shard, "a coordinator panicked, its shard is read again");
+            tracing::error!(coordinator, shard, "coordinator panicked; reloading the shard");
             self.0.set_alarm(self.0.now().monotonic.saturating_add(READ_AGAIN_AFTER));
         }
         self.0.crashed();

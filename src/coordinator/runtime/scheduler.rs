@@ -1,4 +1,4 @@
-//! When the timers of which shard must be looked at: one sleeping task for all shards.
+//! Wakes shards when their timers are due, using one sleeping task for all shards.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,7 +11,8 @@ use tokio::sync::Notify;
 use crate::env::Clock;
 use crate::types::PartitionIndex;
 
-/// Alarms by time. A shard has one for its next timer, and may have older ones that find nothing to do.
+/// Wakeups ordered by time. A shard has one for its next timer, and may have stale ones that find
+/// nothing to do.
 #[derive(Debug)]
 pub(super) struct Alarms {
     clock: Arc<dyn Clock>,
@@ -24,7 +25,7 @@ impl Alarms {
         Self { clock, heap: Mutex::default(), earlier: Notify::new() }
     }
 
-    /// Sets an alarm of a shard.
+    /// Schedules a wakeup of `shard` at `due`.
     pub(super) fn set(&self, due: Duration, shard: PartitionIndex) {
         let mut heap = self.heap.lock();
         let first = heap.peek().is_none_or(|Reverse((earliest, _))| due < *earliest);
@@ -35,7 +36,7 @@ impl Alarms {
         }
     }
 
-    /// Waits for the next alarm and takes all that are due. Cancel safe.
+    /// Waits for the next wakeup and returns all shards that are due. Cancel safe.
     pub(super) async fn next(&self) -> Vec<PartitionIndex> {
         loop {
             let next = self.heap.lock().peek().map(|Reverse((due, _))| *due);

@@ -1,4 +1,4 @@
-//! One shard: its mailbox, and its state while nobody works on it.
+//! A shard's mailbox, and its state between two runners.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -18,81 +18,81 @@ use crate::metadata::Image;
 use crate::observe::Label as _;
 use crate::types::{Offset, PartitionIndex};
 
-/// Commands that may wait for one shard; a further one is refused with an error that clients retry.
+/// The most commands queued per shard. Further ones fail with a retriable error.
 const MAILBOX_MAX: usize = 16_384;
 
-/// One shard.
+/// One partition of the coordinator's internal topic.
 pub(super) struct Shard<M: Machine> {
     pub(super) number: PartitionIndex,
     pub(super) world: Arc<World<M>>,
     log: Arc<dyn ShardLog>,
     mailbox: Mutex<Mailbox<M>>,
-    /// About what its state takes of memory, for whoever is about to ask it for much of that.
+    /// The estimated memory used by the state, which callers read to size large responses.
     pub(super) state_bytes: Arc<AtomicUsize>,
-    /// The metadata from before the first load, until that load. A topic that is created while the
-    /// log is read must not be taken for a deleted one of the same name.
+    /// The metadata image from before the first load, kept until that load. A topic created during
+    /// replay must not be mistaken for a deleted topic of the same name.
     pub(super) image_before_load: Mutex<Option<Arc<Image>>>,
-    /// Here while no runner has it.
+    /// Holds the state while no runner owns it.
     resting: Mutex<Rest<M>>,
 }
 
-/// What is left of a shard between two runners.
+/// The load state of a shard, which passes from one runner to the next.
 pub(super) struct Rest<M: Machine> {
-    /// `None` before it was read and after it was thrown away.
+    /// `None` while the shard is not loaded.
     pub(super) state: Option<Box<State<M>>>,
-    /// When reading it failed, if it did.
+    /// The time of the last load attempt, if it failed.
     pub(super) failed_at: Option<Duration>,
 }
 
-/// What waits for the runner.
+/// The work queued for the runner.
 pub(super) struct Mailbox<M: Machine> {
     commands: VecDeque<Queued<M>>,
     inspections: Vec<Inspection<M>>,
     nudges: Nudges,
     running: bool,
     closed: bool,
-    /// The earliest alarm that is set for the shard.
+    /// The earliest wakeup scheduled for the shard.
     alarm: Option<Duration>,
 }
 
-/// Work that is no command.
+/// Events for the runner other than commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Nudges {
-    /// Timers may have run out.
+    /// Timers may have expired.
     pub(super) timers: bool,
     /// The metadata has changed.
     pub(super) image: bool,
-    /// The log shall be read.
+    /// A load was requested.
     pub(super) load: bool,
     /// Memory is nearly exhausted.
     pub(super) evict: bool,
 }
 
-/// A command and who asked.
+/// A command and the channel for its response.
 pub(super) struct Queued<M: Machine> {
     pub(super) command: M::Command,
     pub(super) sender: oneshot::Sender<Answer<M>>,
 }
 
-/// What a runner takes at a time.
+/// The work that a runner takes from the mailbox at once.
 pub(super) struct Burst<M: Machine> {
     pub(super) commands: VecDeque<Queued<M>>,
     pub(super) inspections: Vec<Inspection<M>>,
     pub(super) nudges: Nudges,
 }
 
-/// A shard in memory. It is passed in a box, which keeps the task of a runner small.
+/// A loaded shard. It is passed in a box to keep the runner's future small.
 pub(super) struct State<M: Machine> {
     pub(super) machine: M,
     pub(super) hard: M::Hard,
     pub(super) timers: Timers<M::Timer>,
     pub(super) waiting: HashMap<Token, oneshot::Sender<Answer<M>>>,
     pub(super) next_token: u64,
-    /// The end offset of the metadata that the state machine was last told of.
+    /// The end offset of the last metadata image that the state machine processed.
     pub(super) image_end: Offset,
-    /// What answers depend on: everything appended so far.
+    /// The last append, which must be durable before any response is sent.
     pub(super) written: Option<Written>,
-    /// What it takes of the byte budget.
+    /// The shard's share of the memory pool.
     pub(super) memory: StateShare,
 }
 
@@ -101,7 +101,7 @@ impl<M: Machine> Mailbox<M> {
         self.commands.len() + self.inspections.len()
     }
 
-    /// Why nothing more can be queued, if that is so.
+    /// The error for a new command if the mailbox is closed or full.
     fn refusal(&self) -> Option<CallError> {
         if self.closed {
             Some(CallError::GivenUp)
@@ -138,16 +138,16 @@ impl<M: Machine> Shard<M> {
         &self.log
     }
 
-    /// What it coordinates, for log lines: shards of all coordinators have the same numbers.
+    /// The coordinator's name for log lines, since shard numbers repeat across coordinators.
     pub(super) fn coordinates(&self) -> &'static str {
         self.world.parts.coordinates.text()
     }
 
-    /// Queues a command; one that cannot be queued is answered at once.
+    /// Queues a command, or fails it immediately if the mailbox is closed or full.
     pub(super) fn queue(self: &Arc<Self>, command: M::Command, sender: oneshot::Sender<Answer<M>>) {
         let mut mailbox = self.mailbox.lock();
         if let Some(refusal) = mailbox.refusal() {
-            // Who no longer listens has nothing to be told.
+            // A caller that has dropped its future needs no response.
             let _ = sender.send(Err(refusal));
             return;
         }
@@ -155,7 +155,7 @@ impl<M: Machine> Shard<M> {
         self.start(&mut mailbox);
     }
 
-    /// Queues an inspection; one that cannot be queued gets its error at once.
+    /// Queues an inspection, or fails it immediately if the mailbox is closed or full.
     pub(super) fn queue_inspection(self: &Arc<Self>, inspection: Inspection<M>) {
         let mut mailbox = self.mailbox.lock();
         if let Some(refusal) = mailbox.refusal() {
@@ -165,17 +165,17 @@ impl<M: Machine> Shard<M> {
         self.start(&mut mailbox);
     }
 
-    /// Has the state machine expire some idle state early.
+    /// Requests early expiration of some idle state.
     pub(super) fn evict_idle(self: &Arc<Self>) {
         self.nudge(|mailbox| mailbox.nudges.evict = true);
     }
 
-    /// Has the log read.
+    /// Requests a load.
     pub(super) fn load(self: &Arc<Self>) {
         self.nudge(|mailbox| mailbox.nudges.load = true);
     }
 
-    /// An alarm has gone off.
+    /// Handles a scheduled wakeup.
     pub(super) fn ring(self: &Arc<Self>) {
         self.nudge(|mailbox| {
             mailbox.alarm = None;
@@ -183,12 +183,12 @@ impl<M: Machine> Shard<M> {
         });
     }
 
-    /// The metadata has changed.
+    /// Signals a metadata change.
     pub(super) fn image_changed(self: &Arc<Self>) {
         self.nudge(|mailbox| mailbox.nudges.image = true);
     }
 
-    /// Refuses further commands and drops the state: whoever waits hears that it was given up.
+    /// Rejects further commands and drops the state. Pending callers get [`CallError::GivenUp`].
     pub(super) fn close(self: &Arc<Self>) {
         let mut mailbox = self.mailbox.lock();
         mailbox.closed = true;
@@ -199,12 +199,11 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// True once it takes no more commands.
     pub(super) fn is_closed(&self) -> bool {
         self.mailbox.lock().closed
     }
 
-    /// Sets an alarm for the next timer, unless there is one in time.
+    /// Schedules a wakeup at `due`, unless an earlier one is scheduled.
     pub(super) fn set_alarm(&self, due: Duration) {
         let mut mailbox = self.mailbox.lock();
         if mailbox.alarm.is_none_or(|alarm| due < alarm) {
@@ -213,8 +212,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// What has gathered, at most `commands_max` commands of it; with nothing left the state comes to rest and the runner
-    /// ends. A closed shard has no state to rest.
+    /// Takes the next burst of at most `commands_max` commands. If there is none, stores the state
+    /// in the shard and returns `None`, and the runner must exit. A closed shard drops its state.
     pub(super) fn next_burst(&self, commands_max: usize, rest: &mut Rest<M>) -> Option<Burst<M>> {
         let mut mailbox = self.mailbox.lock();
         if mailbox.len() == 0 && mailbox.nudges == Nudges::default() || mailbox.closed {
@@ -232,13 +231,14 @@ impl<M: Machine> Shard<M> {
         Some(Burst { commands, inspections: std::mem::take(&mut mailbox.inspections), nudges })
     }
 
-    /// A runner begins: the state is its own until it ends.
+    /// Transfers the state to a starting runner, which owns it until it exits.
     pub(super) fn wake(&self) -> Rest<M> {
         let mut resting = self.resting.lock();
         Rest { state: resting.state.take(), failed_at: resting.failed_at }
     }
 
-    /// A runner has panicked and the state with it: whoever waits is sent away, the next command reads the log.
+    /// Cleans up after a runner that panicked and lost the state. Queued commands fail, and the
+    /// next one reloads the shard.
     pub(super) fn crashed(&self) {
         let mut mailbox = self.mailbox.lock();
         mailbox.running = false;
@@ -257,7 +257,7 @@ impl<M: Machine> Shard<M> {
     fn start(self: &Arc<Self>, mailbox: &mut Mailbox<M>) {
         if !mailbox.running {
             mailbox.running = true;
-            // Detached: it ends with the mailbox, and a panic in it is seen by the guard that it holds.
+            // Detached: the task ends when the mailbox is empty, and its guard handles a panic.
             drop(env::spawn(Arc::clone(self).run()));
         }
     }

@@ -1,4 +1,4 @@
-//! The runtime under a toy machine: a list of words, and callers who wait for one.
+//! Tests of the runtime with a toy state machine that stores a list of words.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -20,17 +20,17 @@ struct Words {
 
 #[derive(Debug)]
 enum Command {
-    /// Writes a word; answered with how many there are.
+    /// Writes a word and responds with all words.
     Say(String),
-    /// Writes nothing; answered with all words.
+    /// Responds with all words.
     All,
-    /// Answered when the next word is written, or never.
+    /// Responds when the next word is written.
     Wait,
-    /// Answered when the timer runs out.
+    /// Responds when a timer of this many milliseconds expires.
     After(i64),
-    /// Writes a word and has others told of it; answered with how many there are.
+    /// Writes a word, emits it as an effect, and responds with all words.
     Tell(String),
-    /// Slow; answered with the id of the thread that decides it.
+    /// A slow command that responds with the id of the thread that runs it.
     Thread,
     Panic,
 }
@@ -61,7 +61,7 @@ impl Machine for Words {
                 turn.write(word);
                 turn.answer(token, turn.hard().clone());
             }
-            Command::Panic => panic!("asked for"),
+            Command::Panic => panic!("injected panic"),
         }
     }
 
@@ -106,7 +106,7 @@ impl Machine for Words {
     }
 }
 
-/// A log in memory whose disk a test can hold up or break.
+/// An in-memory log in which a test can delay syncs and inject failures.
 #[derive(Debug)]
 struct MemoryLog {
     batches: Mutex<Vec<Vec<KeyValue>>>,
@@ -114,7 +114,7 @@ struct MemoryLog {
     unreadable: AtomicBool,
     reads: AtomicUsize,
     was_read: Notify,
-    /// One permit for each answer that may leave.
+    /// Each permit completes one wait for durability.
     synced: Arc<Semaphore>,
     appended: Notify,
     must_sync: bool,
@@ -146,7 +146,7 @@ impl MemoryLog {
     }
 }
 
-/// What the runtime sees of it.
+/// The [`ShardLog`] view of a [`MemoryLog`].
 #[derive(Debug)]
 struct Seen(Arc<MemoryLog>);
 
@@ -224,7 +224,7 @@ fn within(
     })
 }
 
-/// A coordinator and the errands that it sends out.
+/// A coordinator and the receiver of its effects.
 fn with_errands(
     log: &Arc<MemoryLog>,
 ) -> (Arc<Coordinator<Words>>, mpsc::UnboundedReceiver<String>) {
@@ -411,7 +411,7 @@ async fn without_memory_nothing_new_is_taken_and_what_is_known_goes_on() {
     let coordinator = within(&log, &metrics, &memory);
     coordinator.call(SHARD, say("1234567")).await.unwrap();
     assert_eq!(memory.bytes(), 7);
-    // In one burst: the second no longer finds room.
+    // Both commands are in one burst, and the first fills the pool.
     let calls = ["890", "lost"].map(|word| coordinator.call(SHARD, say(word)));
     let [fits, refused] = calls;
     assert_eq!(fits.await.unwrap(), ["1234567", "890"]);
@@ -442,8 +442,8 @@ async fn errands_leave_when_what_was_written_before_is_durable() {
     let (coordinator, mut told) = with_errands(&log);
     let answer = coordinator.call(SHARD, Command::Tell("a".to_owned()));
     log.appended.notified().await;
-    assert!(told.try_recv().is_err(), "the disk has not got it yet");
-    // One for the errand, one for the answer.
+    assert!(told.try_recv().is_err(), "the write is not durable yet");
+    // One permit for the effect and one for the response.
     log.synced.add_permits(2);
     assert_eq!(told.recv().await.unwrap(), "a");
     assert_eq!(answer.await.unwrap(), ["a"]);

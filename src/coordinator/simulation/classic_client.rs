@@ -1,4 +1,4 @@
-//! A consumer of the classic protocol, eager: it lets everything go before it joins again.
+//! A simulated eager classic consumer, which revokes all partitions before it rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -33,10 +33,10 @@ pub(super) struct ClassicClient {
 
 enum Phase {
     Join,
-    /// The leader brings everyone's assignment.
+    /// Holds the assignment of all members if this client is the leader.
     Sync(BTreeMap<String, Vec<i32>>),
     Consume,
-    /// Another program has taken its name.
+    /// Another client has taken over its instance id.
     Fenced,
 }
 
@@ -161,7 +161,7 @@ impl ClassicClient {
             ResponseError::UnknownMemberId => self.member.id.clear(),
             ResponseError::FencedInstanceId => self.phase = Phase::Fenced,
             ResponseError::RebalanceInProgress | ResponseError::IllegalGeneration => {}
-            error => panic!("a client that keeps the rules was told {error:?}"),
+            error => panic!("a conforming client received {error:?}"),
         }
     }
 
@@ -179,7 +179,8 @@ impl Client for ClassicClient {
             Phase::Fenced => None,
             Phase::Join => Some(self.join()),
             Phase::Sync(assignments) => Some(self.sync(assignments)),
-            // What it consumed before it stood still is committed before it hears what has become of the group.
+            // Commit before the next heartbeat, so that a client resuming from a stall commits with
+            // its stale generation.
             Phase::Consume if now_ms >= self.next_heartbeat_ms && last == Sends::Commit => {
                 self.next_heartbeat_ms = now_ms + HEARTBEAT_MS;
                 Some(self.heartbeat())
@@ -205,12 +206,12 @@ impl Client for ClassicClient {
                 self.heard(response.topics[0].partitions[0].error_code);
             }
             GroupReply::FetchOffsets(group) => self.positions.begin(&group, &self.owned),
-            other => panic!("not asked for: {other:?}"),
+            other => panic!("unexpected response: {other:?}"),
         }
     }
 
     fn gave_up(&mut self) {
-        // The same again: it cannot know whether the coordinator has heard it.
+        // The client resends the same request, since it cannot know whether the first one arrived.
     }
 
     fn may_repeat(&self) -> bool {
@@ -226,7 +227,7 @@ impl Client for ClassicClient {
     }
 }
 
-/// A message of the consumer protocol with its version in front.
+/// Encodes a consumer protocol message with its version prefix.
 fn versioned(message: &impl Encodable) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);

@@ -1,4 +1,4 @@
-//! What a simulated client is, and the requests that both kinds send.
+//! The interface of a simulated client, and the requests common to both protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -16,32 +16,32 @@ use kafka_protocol::protocol::StrBytes;
 use super::{GROUP, TOPIC};
 use crate::coordinator::groups::{Call, Client as Caller, GroupCommand, GroupReply};
 
-/// Makes a request, as often as it is sent.
+/// Builds a request; called once for each transmission.
 pub(super) type Request = Rc<dyn Fn() -> GroupCommand>;
 
-/// A client program with one request at a time.
+/// A client with at most one request in flight.
 pub(super) trait Client {
-    /// The next request, if it has any.
+    /// The next request to send, if any.
     fn next(&mut self, now_ms: u64) -> Option<Request>;
-    /// The answer to it.
+    /// Handles the response.
     fn answered(&mut self, now_ms: u64, reply: GroupReply);
-    /// No answer came.
+    /// Handles a request timeout.
     fn gave_up(&mut self);
-    /// True if the request that was just made may reach the coordinator twice: a client that commits sends its next commit
-    /// only behind the last one, on one connection, so a commit is never overtaken by itself.
+    /// True if the last request may be delivered twice. Commits are ordered on one connection, so a
+    /// duplicate never overtakes a later commit.
     fn may_repeat(&self) -> bool;
-    /// Partitions that it believes to be its own.
+    /// The partitions that the client believes it owns.
     fn owned(&self) -> BTreeSet<i32>;
-    /// Its member id, and the epoch it has in the new protocol.
+    /// The member id and epoch, for a client of the consumer protocol.
     fn identity(&self) -> Option<(String, i32)>;
 }
 
-/// Where a client stands in the partitions that it consumes.
+/// The client's position in each partition that it consumes.
 #[derive(Debug, Default)]
 pub(super) struct Positions(BTreeMap<i32, i64>);
 
 impl Positions {
-    /// Consumes a little of everything.
+    /// Advances every position.
     pub(super) fn consume(&mut self) {
         for (partition, position) in &mut self.0 {
             *position += 1 + i64::from(*partition);
@@ -57,7 +57,7 @@ impl Positions {
         self.0.clear();
     }
 
-    /// Those of `owned` whose position is not known yet.
+    /// The partitions of `owned` that have no position yet.
     pub(super) fn missing(&self, owned: &BTreeSet<i32>) -> Vec<i32> {
         owned.iter().copied().filter(|partition| !self.0.contains_key(partition)).collect()
     }
@@ -66,7 +66,7 @@ impl Positions {
         self.0.is_empty()
     }
 
-    /// Begins where the group has committed.
+    /// Initializes positions from the committed offsets.
     pub(super) fn begin(&mut self, group: &OffsetFetchResponseGroup, owned: &BTreeSet<i32>) {
         for partition in group.topics.iter().flat_map(|topic| &topic.partitions) {
             if owned.contains(&partition.partition_index) {
@@ -101,7 +101,7 @@ impl Positions {
     }
 }
 
-/// How a client presents itself.
+/// The identity that a client sends.
 #[derive(Clone, Debug)]
 pub(super) struct Membership {
     pub(super) id: String,

@@ -1,4 +1,5 @@
-//! A consumer of the new protocol (KIP-848): it lets go what it is told to, says so, and takes what it is given.
+//! A simulated client of the consumer protocol (KIP-848), which applies each assignment and
+//! acknowledges it.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -24,7 +25,7 @@ pub(super) struct ConsumerClient {
     owned: BTreeSet<i32>,
     positions: Positions,
     next_heartbeat_ms: u64,
-    /// What the next heartbeat says beside that it lives.
+    /// The optional fields of the next heartbeat.
     tells: Tells,
     fenced: bool,
     commits: bool,
@@ -106,16 +107,16 @@ impl ConsumerClient {
                 self.tells = Tells::Everything;
                 self.next_heartbeat_ms = 0;
             }
-            // The epoch has moved on; the next heartbeat tells which one it is.
+            // The epoch has advanced; the next heartbeat response carries it.
             ResponseError::StaleMemberEpoch => self.next_heartbeat_ms = 0,
             ResponseError::FencedInstanceId => {
                 self.owned.clear();
                 self.positions.clear();
                 self.fenced = true;
             }
-            // The program before this one has the name until its session ends.
+            // The previous client holds the instance id until its session expires.
             ResponseError::UnreleasedInstanceId => {}
-            error => panic!("a client that keeps the rules was told {error:?}"),
+            error => panic!("a conforming client received {error:?}"),
         }
     }
 }
@@ -126,7 +127,8 @@ impl Client for ConsumerClient {
         if self.fenced {
             return None;
         }
-        // What it consumed before it stood still is committed before it hears what has become of the group.
+        // Commit before the next heartbeat, so that a client resuming from a stall commits with its
+        // stale epoch.
         let may_commit = !self.positions.is_empty() && self.tells == Tells::Nothing && !committed;
         if self.member.epoch == 0 || (now_ms >= self.next_heartbeat_ms && !may_commit) {
             self.next_heartbeat_ms = now_ms + HEARTBEAT_MS;
@@ -151,7 +153,7 @@ impl Client for ConsumerClient {
                 }
                 group.error_code
             }
-            other => panic!("not asked for: {other:?}"),
+            other => panic!("unexpected response: {other:?}"),
         };
         if let Some(error) = ResponseError::try_from_code(code) {
             self.refused(error);
@@ -159,7 +161,7 @@ impl Client for ConsumerClient {
     }
 
     fn gave_up(&mut self) {
-        // It cannot know what the coordinator has heard, so it says all there is to say.
+        // The client cannot know what the coordinator received, so it sends a full heartbeat.
         self.tells = Tells::Everything;
         self.next_heartbeat_ms = 0;
     }

@@ -1,11 +1,13 @@
-//! A seeded simulation: one coordinator and clients that crash, stall, retry and hear nothing, across restarts.
+//! A seeded simulation of one group coordinator that restarts, and clients that crash, stall and
+//! retry.
 //!
-//! Clients follow the rules of their protocol and nothing more: they begin where the group has committed, commit what they
-//! have consumed, and learn only from answers. The network loses, delays and repeats. What must hold is asked after every
-//! step: no committed offset goes back, and no partition belongs to two members that the coordinator counts as such. When the
-//! faults end, the group settles in bounded time and every partition has an owner.
+//! Clients follow their protocol: they start at the committed offsets, commit what they consume,
+//! and learn only from responses. The network drops, delays and duplicates messages. After every
+//! step the oracle checks that no committed offset decreases and that no partition is owned by two
+//! current members. Once the faults stop, the group must converge in bounded time with an owner for
+//! every partition.
 //!
-//! `HIGHWATER_SEED` repeats one run, `HIGHWATER_SEEDS` says how many are tried.
+//! `HIGHWATER_SEED` repeats one run; `HIGHWATER_SEEDS` sets the number of runs.
 
 mod classic_client;
 mod client;
@@ -29,13 +31,13 @@ const TOPIC: &str = "orders";
 const GROUP: &str = "g";
 const PARTITIONS: i32 = 6;
 const MEMBERS: usize = 5;
-/// Simulated time with faults, and the time after them in which the group must settle.
+/// The simulated time with faults, and the time after that in which the group must converge.
 const FAULTS_MS: u64 = 300_000;
 const SETTLING_MS: u64 = 180_000;
-/// After this a client takes a request for lost.
+/// The clients' request timeout.
 const PATIENCE_MS: u64 = 30_000;
 
-/// Which protocol the clients speak.
+/// The protocols that the clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mix {
     Classic,
@@ -70,22 +72,22 @@ struct Simulation {
     stepper: Stepper,
     mix: Mix,
     members: Vec<Member>,
-    /// Who is to get the answer of a request that the coordinator has.
+    /// The sender of each request that the coordinator has not responded to.
     asked: HashMap<Token, Exchange>,
     oracle: Oracle,
 }
 
-/// A client program. A crash ends its life; the next one starts from nothing.
+/// A client process. After a crash its next incarnation starts without state.
 struct Member {
     client: Box<dyn Client>,
     life: u64,
     stalled_until_ms: u64,
-    /// The request that it waits for.
+    /// The request in flight.
     waits_for: Option<u64>,
     requests: u64,
 }
 
-/// One request of one life of one member.
+/// Identifies one request of one incarnation of a member.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Exchange {
     member: usize,
@@ -94,19 +96,19 @@ struct Exchange {
 }
 
 enum Event {
-    /// A client looks for something to do.
+    /// A client may send its next request.
     Tick(usize),
     /// A request reaches the coordinator.
     Arrives(Exchange, Request),
-    /// An answer reaches the client.
+    /// A response reaches the client.
     Answered(Exchange, GroupReply),
-    /// The client gives up waiting.
+    /// A request times out.
     Patience(Exchange),
-    /// A client program dies and starts again.
+    /// A client crashes and restarts.
     Crash(usize),
-    /// A client program stands still.
+    /// A client pauses.
     Stall(usize),
-    /// The coordinator dies and starts again.
+    /// The coordinator crashes and restarts.
     Restart,
 }
 
@@ -219,7 +221,8 @@ impl Simulation {
         if self.schedule.one_in(20) && self.members[exchange.member].client.may_repeat() {
             self.schedule.add_in(0, 100, Event::Arrives(exchange, request.clone()));
         }
-        // Now and then longer than a session: what arrives then is from a member that was taken for dead.
+        // Occasionally delay a request beyond a session timeout, so that it arrives from a fenced
+        // member.
         let spread_ms = if self.schedule.one_in(20) { PATIENCE_MS } else { 100 };
         self.schedule.add_in(0, spread_ms, Event::Arrives(exchange, request));
     }
@@ -236,7 +239,7 @@ impl Simulation {
         }
     }
 
-    /// The member, if it still waits for this request.
+    /// The member, if it still awaits this request.
     fn waiting(&mut self, exchange: Exchange) -> Option<&mut Member> {
         let member = &mut self.members[exchange.member];
         let waits = member.life == exchange.life && member.waits_for == Some(exchange.request);
@@ -244,7 +247,7 @@ impl Simulation {
     }
 
     fn new_client(&self, index: usize, life: u64) -> Box<dyn Client> {
-        // Every third program has a name that it keeps.
+        // Every third client is a static member.
         let instance = (index % 3 == 2).then(|| format!("instance-{index}"));
         let name = format!("member-{index}-{life}");
         let classic = match self.mix {
@@ -259,7 +262,7 @@ impl Simulation {
         }
     }
 
-    /// One more fault of a random kind, some time from now.
+    /// Schedules the next fault, of a random kind and at a random time.
     fn schedule_next_faults(&mut self) {
         if !self.schedule.faulty || self.schedule.now_ms > FAULTS_MS {
             return;

@@ -1,4 +1,4 @@
-//! What must hold at every moment, and in the end.
+//! The invariants that the simulation checks after every step and at its end.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,7 +18,7 @@ impl Oracle {
         Self { topic_id, committed: BTreeMap::new() }
     }
 
-    /// After each step.
+    /// Checks the invariants that hold after every step.
     pub(super) fn check<'a>(
         &mut self,
         stepper: &mut Stepper,
@@ -28,10 +28,12 @@ impl Oracle {
         check_owners(stepper, clients);
     }
 
-    /// No committed offset goes back.
+    /// Asserts that no committed offset decreases.
     fn check_offsets(&mut self, stepper: &mut Stepper) {
         let ask = fetch_offsets((0..PARTITIONS).collect(), None);
-        let GroupReply::FetchOffsets(group) = stepper.ask(ask()) else { panic!("an answer") };
+        let GroupReply::FetchOffsets(group) = stepper.ask(ask()) else {
+            panic!("unexpected response type")
+        };
         for partition in group.topics.iter().flat_map(|topic| &topic.partitions) {
             let known = self.committed.entry(partition.partition_index).or_insert(-1);
             let committed = partition.committed_offset;
@@ -44,7 +46,7 @@ impl Oracle {
         }
     }
 
-    /// When nothing has failed for long: every partition has one owner.
+    /// Asserts that every partition has exactly one owner after the faults have stopped.
     pub(super) fn check_settled(&self, owned: &[BTreeSet<i32>]) {
         let all: Vec<i32> = owned.iter().flatten().copied().collect();
         let once: BTreeSet<i32> = all.iter().copied().collect();
@@ -56,11 +58,11 @@ impl Oracle {
     }
 }
 
-/// No partition belongs to two members of the new protocol: neither as the coordinator tells it, nor as those believe who are
-/// members.
+/// Asserts that no partition has two owners in a consumer group, both in the coordinator's view and
+/// in that of its current members.
 fn check_owners<'a>(stepper: &mut Stepper, clients: impl Iterator<Item = &'a dyn Client>) {
     let described = stepper.ask(GroupCommand::DescribeConsumer(GROUP.into()));
-    let GroupReply::DescribeConsumer(group) = described else { panic!("an answer") };
+    let GroupReply::DescribeConsumer(group) = described else { panic!("unexpected response type") };
     if group.error_code != 0 {
         return;
     }
@@ -87,7 +89,7 @@ fn check_owners<'a>(stepper: &mut Stepper, clients: impl Iterator<Item = &'a dyn
         }
         for partition in client.owned() {
             let other = believers.insert(partition, id.clone());
-            assert!(other.is_none(), "{partition} is believed to be of {other:?} and {id}");
+            assert!(other.is_none(), "{partition} is claimed by both {other:?} and {id}");
         }
     }
 }

@@ -1,12 +1,13 @@
-//! A seeded simulation of transactional commits: one shard of groups, producers that crash, stall and hear nothing, and a
-//! coordinator of transactions that keeps its promises.
+//! A seeded simulation of transactional offset commits: one group coordinator shard, faulty
+//! producers, and a correct model of the transaction coordinator.
 //!
-//! Producers of both versions commit offsets of several groups in transactions, with plain commits and deletions in between.
-//! The network loses, delays and repeats; the shard restarts, with a log that was cleaned. What a producer of version 1 sends
-//! stays in its order, as on one connection: only version 2 protects it from itself.
+//! Producers of both transaction versions commit offsets for several groups, interleaved with plain
+//! commits and deletions. The network drops, delays and duplicates messages, and the shard
+//! restarts, sometimes after compaction. Requests of a version 1 producer stay in order, as on one
+//! connection, because only version 2 protects against reordering.
 //!
-//! After every step the offsets are what the log says; an offset of a transaction that was not committed is never seen, and
-//! none that was acknowledged is missing when its transaction is committed.
+//! After every step the fetched offsets must match the log: an uncommitted offset is never visible,
+//! and an acknowledged one is present once its transaction commits.
 
 use std::collections::HashMap;
 
@@ -29,10 +30,10 @@ use crate::types::{Marker, ProducerIdAndEpoch, TransactionVersion};
 pub(super) const GROUPS: [&str; 2] = ["g", "h"];
 pub(super) const PARTITIONS: i32 = 3;
 const PRODUCERS: usize = 4;
-/// Simulated time with faults, and the time after them in which every transaction must end.
+/// The simulated time with faults, and the time after that in which every transaction must end.
 const FAULTS_MS: u64 = 120_000;
 const SETTLING_MS: u64 = 30_000;
-/// After this a request, or a marker, is taken for lost.
+/// The timeout of a request or marker.
 const PATIENCE_MS: u64 = 2_000;
 
 #[test]
@@ -46,38 +47,38 @@ fn transactions_commit_their_offsets_as_a_whole_or_not_at_all_under_faults() {
 struct Simulation {
     schedule: Schedule<Event>,
     stepper: Stepper,
-    /// No transaction is begun any more.
+    /// True once no new transaction may start.
     is_over: bool,
-    /// How many requests producers have sent.
+    /// The number of requests that producers have sent.
     exchanges: u64,
     producers: Vec<Producer>,
     coordinator: Coordinator,
-    /// Who is to get the answer of what the shard has.
+    /// The sender of each command that the shard has not responded to.
     asked: HashMap<Token, Asked>,
     truth: Truth,
 }
 
-/// A producer program. A crash ends its life; the next one begins with a new epoch.
+/// A producer process. After a crash it restarts with a new epoch.
 struct Producer {
     identity: ProducerIdAndEpoch,
     version: TransactionVersion,
     phase: Phase,
-    /// Number of the exchange that it waits for.
+    /// The request in flight.
     waits_for: Option<u64>,
-    /// When its last request arrives at the latest.
+    /// The latest arrival time of its last request.
     line_until_ms: u64,
 }
 
 enum Phase {
-    /// Asks who it is.
+    /// Sends InitProducerId.
     Init,
-    /// Begins its next transaction.
+    /// Starts its next transaction.
     Idle,
-    /// Has so many requests to go; the one that was not acknowledged yet is sent again.
+    /// Has `to_go` commits left to send. An unacknowledged commit is resent.
     Open { to_go: u64, last: Option<TxnOffsetCommitRequest> },
-    /// Will abort its transaction.
+    /// About to abort its transaction.
     Abort,
-    /// Its transaction ends.
+    /// Waits for its transaction to complete.
     Ending,
 }
 
@@ -89,21 +90,21 @@ enum Asked {
 }
 
 enum Event {
-    /// A producer looks for something to do.
+    /// A producer may take its next step.
     Tick(usize),
-    /// Something reaches the shard.
+    /// A command reaches the shard.
     Arrives(Asked, Box<dyn Fn() -> GroupCommand>),
-    /// An answer reaches a producer.
+    /// A response reaches a producer.
     Answered(usize, u64, Vec<i16>),
-    /// A producer gives up waiting.
+    /// A request times out.
     Patience(usize, u64),
-    /// The coordinator sends a marker, unless it was told that it is there.
+    /// The transaction coordinator sends a marker, unless it was already acknowledged.
     SendMarker(Marker),
-    /// A producer program dies and starts again.
+    /// A producer crashes and restarts.
     Crash(usize),
-    /// The shard dies and is read again.
+    /// The shard crashes and is reloaded.
     Restart,
-    /// Somebody commits outside transactions, or deletes.
+    /// Another client commits non-transactionally, or deletes offsets.
     Bystander,
 }
 
@@ -157,7 +158,7 @@ impl Simulation {
         self.stepper.advance_ms(self.schedule.pass_until(end_ms));
     }
 
-    /// Everyone ends what is open, and hears that it has.
+    /// Ends all open transactions and asserts that none hangs.
     fn settle(&mut self) {
         self.schedule.retain(|event| !matches!(event, Event::Bystander));
         for index in 0..PRODUCERS {
@@ -242,7 +243,7 @@ impl Simulation {
                     producer.phase = Phase::Open { to_go: requests, last: None };
                 }
             }
-            // In version 1 only when nothing of it is on its way any more.
+            // A version 1 producer ends its transaction only when it has no request in flight.
             Phase::Open { to_go: 0, .. } | Phase::Abort
                 if producer.line_until_ms > self.schedule.now_ms => {}
             Phase::Open { to_go: 0, .. } if !self.schedule.random.next_u64().is_multiple_of(3) => {
@@ -273,7 +274,7 @@ impl Simulation {
                 self.truth.decided(of.id, outcome);
                 self.schedule.add_in(0, 100, Event::SendMarker(marker));
             }
-            // Nothing of it is anywhere, and must never be.
+            // The shard is not part of the transaction, so none of its offsets may ever appear.
             None => self.truth.decided(of.id, Outcome::Abort),
         }
     }
@@ -321,7 +322,7 @@ impl Simulation {
             }
             return self.schedule.add_in(0, 100, Event::Arrives(asked, Box::new(command)));
         }
-        // One connection: nothing is overtaken, and nothing stays behind when the producer goes on.
+        // One connection: requests stay in order and arrive before the producer continues.
         let line_ms = self.producers[index].line_until_ms.saturating_sub(self.schedule.now_ms);
         let delay_ms = line_ms + self.schedule.below(100);
         self.producers[index].line_until_ms = self.schedule.now_ms + delay_ms + 1;
@@ -337,7 +338,7 @@ impl Simulation {
         let Phase::Open { to_go, last } = &mut producer.phase else { return };
         match ResponseError::try_from_code(codes[0]) {
             None => {
-                let request = last.take().expect("it waits for an answer to it");
+                let request = last.take().expect("a commit is in flight");
                 *to_go -= 1;
                 self.truth.acknowledged(&request);
             }
@@ -348,7 +349,7 @@ impl Simulation {
             Some(ResponseError::InvalidTxnState | ResponseError::TransactionAbortable) => {
                 producer.phase = Phase::Abort;
             }
-            Some(error) => panic!("a producer that keeps the rules was told {error:?}"),
+            Some(error) => panic!("a conforming producer received {error:?}"),
         }
     }
 

@@ -1,4 +1,5 @@
-//! What the simulation of transactions believes: a coordinator that ends what it has begun, and what the log says must be seen.
+//! The models for the transactional commit simulation: a transaction coordinator, and an oracle of
+//! the offsets that must be visible.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -23,7 +24,7 @@ use crate::coordinator::test_groups::Stepper;
 use crate::coordinator::transactions::TransactionError;
 use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
-/// The coordinator of transactions. It keeps everything, and learns at once what clients tell it.
+/// A model of the transaction coordinator. It never loses state or messages.
 #[derive(Default)]
 pub(super) struct Coordinator {
     names: BTreeMap<usize, Name>,
@@ -37,13 +38,14 @@ struct Name {
 #[derive(PartialEq, Eq)]
 enum State {
     Empty,
-    /// With offsets in the shard.
+    /// The shard is part of the transaction.
     Ongoing,
     Ending(Marker),
 }
 
 impl Coordinator {
-    /// A producer begins or returns: who it is, once nothing of its former life is open.
+    /// InitProducerId: returns the new identity once no earlier transaction is open, or else the
+    /// abort marker to write.
     pub(super) fn init(
         &mut self,
         name: usize,
@@ -67,7 +69,8 @@ impl Coordinator {
         }
     }
 
-    /// In version 1 a producer says first that it will commit offsets. False if it has to wait.
+    /// Starts a transaction; a version 1 producer adds the shard first. False if the producer must
+    /// wait.
     pub(super) fn begin(
         &mut self,
         name: usize,
@@ -82,7 +85,7 @@ impl Coordinator {
         !matches!(known.state, State::Ending(_))
     }
 
-    /// A shard asks whether it is part of the transaction.
+    /// Verifies that the shard is part of the transaction.
     pub(super) fn join(&mut self, asked: &VerifyTransaction) -> Result<(), TransactionError> {
         let mut known = self.names.values_mut();
         let known = known.find(|known| known.producer.id == asked.producer.id);
@@ -101,7 +104,7 @@ impl Coordinator {
         }
     }
 
-    /// A producer ends its transaction. No marker is needed if the shard is not part of it.
+    /// EndTxn: returns the marker to write, or `None` if the shard is not part of the transaction.
     pub(super) fn end(
         &mut self,
         name: usize,
@@ -117,18 +120,18 @@ impl Coordinator {
         (known.state == State::Ongoing).then(|| known.end(producer, outcome, version))
     }
 
-    /// Who a producer is when its transaction has ended.
+    /// The producer's identity once its transaction has completed.
     pub(super) fn ended(&mut self, name: usize) -> Option<ProducerIdAndEpoch> {
         let known = self.named(name);
         (known.state == State::Empty).then_some(known.producer)
     }
 
-    /// True while the marker has to be written.
+    /// True while the marker has yet to be written.
     pub(super) fn is_ending(&self, marker: &Marker) -> bool {
         self.names.values().any(|known| known.state == State::Ending(*marker))
     }
 
-    /// The marker is written.
+    /// Records that the marker was written.
     pub(super) fn marked(&mut self, marker: &Marker) {
         let ending = State::Ending(*marker);
         let known = self.names.values_mut().find(|known| known.state == ending);
@@ -136,7 +139,7 @@ impl Coordinator {
     }
 
     fn named(&mut self, name: usize) -> &mut Name {
-        self.names.get_mut(&name).expect("it was given an identity")
+        self.names.get_mut(&name).expect("the producer was initialized")
     }
 }
 
@@ -161,20 +164,20 @@ fn raised(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
 /// A group and a partition.
 type Place = (String, i32);
 
-/// A transaction: its producer, and the how many of it.
+/// A producer id and the ordinal of one of its transactions.
 type Transaction = (ProducerId, u64);
 
-/// What must be seen.
+/// The oracle: tracks which offsets must be visible.
 #[derive(Default)]
 pub(super) struct Truth {
-    /// Entries of the log that were taken in.
+    /// The number of log entries processed.
     seen: usize,
     position: u64,
-    /// Position and offset of what counts.
+    /// The log position and value of each committed offset.
     visible: BTreeMap<Place, (u64, i64)>,
     pending: HashMap<ProducerId, BTreeMap<Place, (u64, i64)>>,
     written: HashSet<(Place, i64)>,
-    /// No two are the same; those of transactions are known to be.
+    /// Offsets are unique, so each one identifies its transaction.
     next_offset: i64,
     transactions: HashMap<i64, Transaction>,
     current: HashMap<ProducerId, u64>,
@@ -182,7 +185,7 @@ pub(super) struct Truth {
 }
 
 impl Truth {
-    /// An offset for the open transaction of a producer.
+    /// Allocates an offset for the producer's open transaction.
     pub(super) fn next_offset(&mut self, producer: ProducerIdAndEpoch) -> i64 {
         self.next_offset += 1;
         let transaction = (producer.id, *self.current.entry(producer.id).or_default());
@@ -190,14 +193,14 @@ impl Truth {
         self.next_offset
     }
 
-    /// A transaction will end like this.
+    /// Records the outcome of the producer's current transaction.
     pub(super) fn decided(&mut self, producer: ProducerId, outcome: Outcome) {
         let current = self.current.entry(producer).or_default();
         self.outcomes.insert((producer, *current), outcome);
         *current += 1;
     }
 
-    /// Whoever was told so relies on it.
+    /// Asserts that an acknowledged commit is in the log.
     pub(super) fn acknowledged(&self, request: &TxnOffsetCommitRequest) {
         for partition in &request.topics[0].partitions {
             let place = (request.group_id.to_string(), partition.partition_index);
@@ -214,13 +217,13 @@ impl Truth {
         assert!(self.pending.is_empty(), "transactions hang: {:?}", self.pending);
     }
 
-    /// The cleaner has been there.
+    /// Compacts the log.
     pub(super) fn clean(&mut self, stepper: &mut Stepper) {
         stepper.log.clean();
         self.seen = stepper.log.len();
     }
 
-    /// Takes in what was written, and looks at what is shown.
+    /// Processes new log entries and compares the fetched offsets with the model.
     pub(super) fn observe(&mut self, stepper: &mut Stepper) {
         for entry in &stepper.log.entries()[self.seen..] {
             self.position += 1;
@@ -288,7 +291,7 @@ impl Truth {
         }
     }
 
-    /// Somebody commits outside transactions, or deletes offsets.
+    /// A random non-transactional commit or deletion.
     pub(super) fn bystander(&mut self, number: u64) -> GroupCommand {
         let group = GroupId(text(GROUPS[usize::try_from(number % 2).expect("small")]));
         let at = i32::try_from(number / 2 % 3).expect("small");
@@ -322,7 +325,7 @@ impl Truth {
     }
 }
 
-/// Partition, offset and code.
+/// Returns the partition, offset and error code of each partition.
 fn fetch(stepper: &mut Stepper, group: &str, require_stable: bool) -> Vec<(i32, i64, i16)> {
     use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopics;
     let topic = OffsetFetchRequestTopics::default()
@@ -333,7 +336,9 @@ fn fetch(stepper: &mut Stepper, group: &str, require_stable: bool) -> Vec<(i32, 
         .with_member_epoch(-1)
         .with_topics(Some(vec![topic]));
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable };
-    let GroupReply::FetchOffsets(answer) = stepper.ask(command) else { panic!("an answer") };
+    let GroupReply::FetchOffsets(answer) = stepper.ask(command) else {
+        panic!("unexpected response type")
+    };
     let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
     partitions.map(|at| (at.partition_index, at.committed_offset, at.error_code)).collect()
 }

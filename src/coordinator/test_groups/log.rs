@@ -1,4 +1,5 @@
-//! The log of a stepped shard: it refuses what a partition's log refuses, and can be cleaned as by the cleaner.
+//! The log of a test shard. It rejects the writes that a real partition rejects, and supports
+//! compaction.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +9,7 @@ use super::super::records::GroupRecord;
 use crate::coordinator::test_shard::Log;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
-/// Everything that was written, but for what was cleaned away.
+/// All entries written and not removed by compaction.
 #[derive(Clone, Debug, Default)]
 pub(in crate::coordinator) struct StepLog {
     entries: Vec<Write<KeyValue>>,
@@ -16,7 +17,7 @@ pub(in crate::coordinator) struct StepLog {
 }
 
 impl StepLog {
-    /// A log of records outside transactions.
+    /// A log of non-transactional records.
     pub(in crate::coordinator) fn of(records: Vec<KeyValue>) -> Self {
         let entries = records.into_iter().map(Write::Record).collect();
         Self { entries, producers: BTreeMap::new() }
@@ -31,17 +32,16 @@ impl StepLog {
         self.entries.is_empty()
     }
 
-    /// Everything in it.
     pub(in crate::coordinator) fn entries(&self) -> &[Write<KeyValue>] {
         &self.entries
     }
 
-    /// Its records, whether in a transaction or not.
+    /// All records, transactional or not.
     pub(in crate::coordinator) fn records(&self) -> Vec<KeyValue> {
         self.entries.iter().filter_map(record_of).cloned().collect()
     }
 
-    /// Appends a record outside any transaction.
+    /// Appends a non-transactional record.
     pub(in crate::coordinator) fn push(&mut self, record: KeyValue) {
         self.entries.push(Write::Record(record));
     }
@@ -75,7 +75,7 @@ impl StepLog {
         })
     }
 
-    /// The newest value of each key, tombstones left out: what compaction would leave once every transaction has ended.
+    /// The latest committed value of each key that is not deleted: the result of full compaction.
     pub(in crate::coordinator) fn compacted(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let outcomes = self.outcomes();
         let mut newest = BTreeMap::new();
@@ -90,8 +90,8 @@ impl StepLog {
         newest
     }
 
-    /// Leaves the newest entry of each key, tombstones excepted, below the first transaction that is open: what the cleaner
-    /// makes of a log in the end. Producers are remembered.
+    /// Compacts the log up to the first open transaction, keeping the latest entry of each key and
+    /// dropping tombstones. Producer state is retained.
     pub(in crate::coordinator) fn clean(&mut self) {
         let outcomes = self.outcomes();
         let unstable = outcomes.iter().position(Option::is_none).unwrap_or(outcomes.len());
@@ -112,7 +112,7 @@ impl StepLog {
             entries.filter(|(at, entry)| is_kept(*at, entry)).map(|(_, entry)| entry).collect();
     }
 
-    /// What has become of each entry; `None` while its transaction is open.
+    /// The outcome of each entry; `None` while its transaction is open.
     fn outcomes(&self) -> Vec<Option<Outcome>> {
         let mut ends = HashMap::new();
         let mut outcomes: Vec<_> = self

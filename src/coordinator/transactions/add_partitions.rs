@@ -1,4 +1,5 @@
-//! What a transaction writes to (AddPartitionsToTxn, AddOffsetsToTxn, the first write to a partition).
+//! Adds and verifies the partitions of a transaction (AddPartitionsToTxn, AddOffsetsToTxn, and the
+//! first write to a partition).
 
 use super::{
     Partitions, Refusal, Transaction, TransactionError, TransactionState, TransactionTurn,
@@ -7,14 +8,15 @@ use super::{
 use crate::coordinator::TransactionalId;
 use crate::types::{ProducerIdAndEpoch, TopicPartition};
 
-/// Bytes that the partitions of a transaction may take in a record: what Kafka allows a record of `__transaction_state` to
-/// have, less its other fields. A record that its log refuses would have the shard read again.
+/// The most bytes that a transaction's partitions may take in a record: Kafka's record size limit
+/// for `__transaction_state` less the other fields. A record that the log rejected would force a
+/// reload of the shard.
 const RECORD_BYTES_MAX: usize = 1_000_000;
 
-/// Bytes that a topic takes in a record beside its name.
+/// The size of a topic in a record, excluding its name.
 const TOPIC_OVERHEAD: usize = 16;
 
-/// Makes partitions part of a transaction, which begins with the first of them.
+/// Adds partitions to a transaction. The first partition starts the transaction.
 pub(super) fn add(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -42,7 +44,7 @@ pub(super) fn add(
     Ok(())
 }
 
-/// Tells which partitions are part of the transaction that is open (KIP-890, part 1).
+/// Checks which partitions are part of the ongoing transaction (KIP-890, part 1).
 pub(super) fn verify(
     shard: &mut Transactions,
     turn: &TransactionTurn<'_>,
@@ -65,7 +67,7 @@ pub(super) fn verify(
     asked.partitions.iter().map(verdict).collect()
 }
 
-/// Why a transactional id without a producer is refused.
+/// The error for an unknown transactional id.
 fn unknown(id: &TransactionalId) -> TransactionError {
     match id.as_str() {
         "" => TransactionError::InvalidRequest,
@@ -73,8 +75,8 @@ fn unknown(id: &TransactionalId) -> TransactionError {
     }
 }
 
-/// Who writes to a transaction that is ending comes too late for it. In version 1 it is not known whether the next one is
-/// meant, so it is not told to wait here.
+/// A write to a prepared transaction is too late. It is not delayed, because transaction version 1
+/// does not reveal whether it is meant for the next transaction.
 fn check_open(
     known: &Transaction,
     producer: ProducerIdAndEpoch,
@@ -86,7 +88,7 @@ fn check_open(
     }
 }
 
-/// Who asks must be who has the transactional id.
+/// Checks that the request comes from the current producer of the transactional id.
 pub(super) fn check_producer(
     known: ProducerIdAndEpoch,
     asking: ProducerIdAndEpoch,

@@ -1,4 +1,4 @@
-//! What front ends and partitions ask of the coordinator of transactions.
+//! The commands, responses and effects of the transaction coordinator.
 
 use std::time::Duration;
 
@@ -10,95 +10,91 @@ use crate::types::{
     TransactionVersion, Uuid,
 };
 
-/// One command to a shard.
+/// A command to a shard of the transaction coordinator.
 #[derive(Clone, Debug)]
 pub enum TransactionCommand {
     /// InitProducerId.
     InitProducer(InitProducer),
-    /// AddPartitionsToTxn, AddOffsetsToTxn, or the first write to a partition in version 2: all or none are added.
+    /// AddPartitionsToTxn, AddOffsetsToTxn, or the first write to a partition under transaction
+    /// version 2. Adds all partitions or none.
     AddPartitions(Partitions),
-    /// The first write to a partition in version 1: are they part of the open transaction?
+    /// The first write to a partition under transaction version 1: verifies that the partitions are
+    /// in the open transaction.
     VerifyPartitions(Partitions),
     /// EndTxn.
     End(End),
-    /// The markers of [`WriteMarkers`] are durable in these partitions, or the partitions are gone.
+    /// The markers of a [`WriteMarkers`] effect are durable in these partitions, or the partitions
+    /// were deleted.
     MarkersWritten {
-        /// Whose.
         id: TransactionalId,
-        /// As in the errand.
+        /// The id of the effect, [`WriteMarkers::errand`].
         errand: Uuid,
-        /// Some or all of those in the errand.
+        /// Some or all of the effect's partitions.
         partitions: Vec<TopicPartition>,
     },
     /// DescribeTransactions for one transactional id.
     Describe(TransactionalId),
-    /// ListTransactions: those of this shard.
+    /// ListTransactions for this shard.
     List(ListFilter),
-    /// Every transaction of this shard that is open or ends, for metrics.
+    /// Lists every ongoing or prepared transaction of this shard, for metrics.
     Overview,
 }
 
-/// A producer begins or returns.
+/// An InitProducerId request of a transactional producer.
 #[derive(Clone, Debug)]
 pub struct InitProducer {
-    /// Its name; not empty.
+    /// The transactional id, which must not be empty.
     pub id: TransactionalId,
-    /// Longest time between the first write of a transaction and its end.
+    /// The transaction timeout, measured from the first write of a transaction.
     pub timeout_ms: i32,
-    /// What it believes to be (KIP-360), if it was somebody before.
+    /// The producer's current id and epoch, if it is recovering from an error (KIP-360).
     pub current: Option<ProducerIdAndEpoch>,
-    /// Version of the request: some answers depend on it.
+    /// The API version of the request, on which some responses depend.
     pub version: i16,
 }
 
-/// Partitions of a transaction.
+/// A request to add or verify partitions of a transaction.
 #[derive(Clone, Debug)]
 pub struct Partitions {
-    /// Whose.
     pub id: TransactionalId,
-    /// Who asks.
     pub producer: ProducerIdAndEpoch,
-    /// Which.
     pub partitions: Vec<TopicPartition>,
-    /// The rules that the request chose.
+    /// The transaction version that the request uses.
     pub version: TransactionVersion,
 }
 
-/// A producer ends its transaction.
+/// An EndTxn request.
 #[derive(Clone, Debug)]
 pub struct End {
-    /// Whose.
     pub id: TransactionalId,
-    /// Who asks.
     pub producer: ProducerIdAndEpoch,
-    /// How.
     pub outcome: Outcome,
-    /// The rules that the request chose: EndTxn 5 and later is version 2.
+    /// The transaction version that the request uses: 2 for EndTxn v5 and later.
     pub version: TransactionVersion,
 }
 
-/// Which transactions ListTransactions asks for.
+/// The filters of ListTransactions.
 #[derive(Clone, Debug, Default)]
 pub struct ListFilter {
-    /// Empty for all.
+    /// Empty matches all states.
     pub states: Vec<TransactionState>,
-    /// Empty for all.
+    /// Empty matches all producer ids.
     pub producers: Vec<ProducerId>,
-    /// Open for longer than this.
+    /// Matches transactions that started longer ago than this.
     pub longer_than: Option<Duration>,
-    /// Regular expression that the transactional id matches (version 2, KIP-1152): it must be one for whole names.
+    /// Must match the whole transactional id (v2, KIP-1152).
     pub pattern: Option<Pattern>,
 }
 
-/// What a shard answers: the variant of the command's name.
+/// The response to the [`TransactionCommand`] of the same name.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "each answers the command that it is named after")]
+#[expect(missing_docs, reason = "each variant is the response to the command of the same name")]
 pub enum TransactionReply {
     InitProducer(Result<ProducerIdAndEpoch, TransactionError>),
     AddPartitions(Result<(), TransactionError>),
-    /// In the order of the command.
+    /// One result per partition, in request order.
     VerifyPartitions(Vec<Result<(), TransactionError>>),
-    /// What the producer is from now on; as it was in version 1.
+    /// The producer id and epoch for the next transaction; unchanged under transaction version 1.
     End(Result<ProducerIdAndEpoch, TransactionError>),
     MarkersWritten,
     Describe(Result<TransactionDescription, TransactionError>),
@@ -106,19 +102,19 @@ pub enum TransactionReply {
     Overview(Vec<TransactionOverview>),
 }
 
-/// A transaction as DescribeTransactions shows it.
+/// An entry of a DescribeTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in the response")]
 pub struct TransactionDescription {
     pub state: TransactionState,
     pub timeout_ms: i32,
-    /// Of the newest transaction, whether it is open or not; −1 before the first one.
+    /// The start of the latest transaction, open or not; -1 before the first one.
     pub start: Timestamp,
     pub producer: ProducerIdAndEpoch,
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A transaction as ListTransactions shows it.
+/// An entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in the response")]
 pub struct TransactionListing {
@@ -127,39 +123,35 @@ pub struct TransactionListing {
     pub state: TransactionState,
 }
 
-/// A transaction as metrics show it.
+/// A snapshot of a transaction for metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOverview {
-    /// Its name.
     pub id: TransactionalId,
-    /// Open, or on its way to an end.
+    /// `Ongoing`, `PrepareCommit` or `PrepareAbort`.
     pub state: TransactionState,
-    /// When it was begun.
+    /// When the transaction started.
     pub start: Timestamp,
-    /// Its producer's epoch.
     pub epoch: ProducerEpoch,
 }
 
-/// What the coordinator has others do.
+/// Work that the transaction coordinator delegates to the broker.
 #[derive(Clone, Debug)]
 pub enum TransactionErrand {
-    /// Ends a transaction in its partitions; answered by [`TransactionCommand::MarkersWritten`], until then to be tried for ever.
+    /// Writes transaction markers. The broker retries until it can report
+    /// [`TransactionCommand::MarkersWritten`].
     WriteMarkers(WriteMarkers),
 }
 
-/// The end of a transaction in its partitions.
+/// A request to write the markers of a prepared transaction.
 #[derive(Clone, Debug)]
 pub struct WriteMarkers {
-    /// Whose.
     pub id: TransactionalId,
-    /// To be named by the answer: when a shard is read, it sends out anew what is prepared, and only that counts.
+    /// The id of this effect, which the result must echo. A reloaded shard emits new effects for
+    /// its prepared transactions and ignores the results of older ones.
     pub errand: Uuid,
-    /// As the markers name it.
+    /// The producer id and epoch to write into the markers.
     pub producer: ProducerIdAndEpoch,
-    /// How it ends.
     pub outcome: Outcome,
-    /// The rules that it is under.
     pub version: TransactionVersion,
-    /// Where.
     pub partitions: Vec<TopicPartition>,
 }

@@ -1,6 +1,8 @@
-//! Callers whom Kafka would send away with CONCURRENT_TRANSACTIONS because a transaction is just being ended: they wait until
-//! it has, which takes milliseconds, and are then decided in the order of their arrival. Kafka's clients would come back after
-//! their back-off, 20 to 100 ms later.
+//! Delays commands that arrive while a transaction is being completed.
+//!
+//! Kafka rejects them with `CONCURRENT_TRANSACTIONS`, and its clients retry after a backoff of 20
+//! to 100 ms. Here they wait for completion, which takes milliseconds, and then execute in arrival
+//! order.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -12,29 +14,30 @@ use super::{
 use crate::coordinator::TransactionalId;
 use crate::coordinator::machine::Token;
 
-/// Callers that wait for one transactional id; further ones are sent away at once. A producer has one request under way,
-/// others are its rivals.
+/// The most delayed commands per transactional id; further ones are rejected immediately. A
+/// producer has one request in flight, so the others come from competing producers.
 const WAITING_MAX: usize = 8;
 
-/// The longest that one waits before it is sent away after all: far less than any client's request time-out.
+/// The longest delay before a command is rejected after all, well below any client's request
+/// timeout.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// A command and who asked.
+/// A command and the token for its response.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) command: TransactionCommand,
     pub(super) token: Token,
-    /// How long it may wait, once it waits.
+    /// The deadline, set when the command is first delayed.
     pub(super) until: Option<Duration>,
 }
 
-/// Those who wait, by transactional id, in the order of their arrival and so of their deadlines.
+/// The delayed commands of each transactional id, in arrival order and therefore in deadline order.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     by_id: HashMap<TransactionalId, VecDeque<Asked>>,
 }
 
-/// Keeps a caller until the transaction has ended.
+/// Delays a command until the transaction has completed.
 pub(super) fn wait(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, mut asked: Asked) {
     let Some(id) = id_of(&asked.command).cloned() else { return };
     let waiting = shard.waiting.by_id.entry(id.clone()).or_default();
@@ -48,7 +51,8 @@ pub(super) fn wait(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, mut
     }
 }
 
-/// A transaction has ended: decides all who waited for that. Some may have to wait for the next one.
+/// Retries the commands delayed for a completed transaction. Some may be delayed again by the next
+/// one.
 pub(super) fn ended(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -61,7 +65,7 @@ pub(super) fn ended(
     }
 }
 
-/// Sends away those who have waited long enough.
+/// Rejects the delayed commands whose deadline has passed.
 pub(super) fn waited_enough(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -80,39 +84,39 @@ pub(super) fn waited_enough(
 
 fn set_timer(turn: &mut TransactionTurn<'_>, id: TransactionalId, until: Duration) {
     let left = until.saturating_sub(turn.now.monotonic);
-    // Rounded up: a timer that comes too early finds nobody to send away, and is set again.
+    // Round up: a timer that fires early finds nothing to reject and must be set again.
     let left_ms = i64::try_from(left.as_micros().div_ceil(1000)).unwrap_or(i64::MAX);
     turn.set_timer(TransactionTimer::Waiting(id), left_ms);
 }
 
 fn send_away(turn: &mut TransactionTurn<'_>, asked: &Asked) {
-    use TransactionCommand as Ask;
+    use TransactionCommand as Command;
     use TransactionReply as Reply;
     let error = TransactionError::ConcurrentTransactions;
     let reply = match &asked.command {
-        Ask::InitProducer(_) => Reply::InitProducer(Err(error)),
-        Ask::AddPartitions(_) => Reply::AddPartitions(Err(error)),
-        Ask::End(_) => Reply::End(Err(error)),
-        Ask::VerifyPartitions(_)
-        | Ask::MarkersWritten { .. }
-        | Ask::Describe(_)
-        | Ask::List(_)
-        | Ask::Overview => return,
+        Command::InitProducer(_) => Reply::InitProducer(Err(error)),
+        Command::AddPartitions(_) => Reply::AddPartitions(Err(error)),
+        Command::End(_) => Reply::End(Err(error)),
+        Command::VerifyPartitions(_)
+        | Command::MarkersWritten { .. }
+        | Command::Describe(_)
+        | Command::List(_)
+        | Command::Overview => return,
     };
     turn.answer(asked.token, reply);
 }
 
-/// Whose transaction those commands are about that may have to wait.
+/// The transactional id of a command that can be delayed.
 fn id_of(command: &TransactionCommand) -> Option<&TransactionalId> {
-    use TransactionCommand as Ask;
+    use TransactionCommand as Command;
     match command {
-        Ask::InitProducer(asked) => Some(&asked.id),
-        Ask::AddPartitions(asked) => Some(&asked.id),
-        Ask::End(asked) => Some(&asked.id),
-        Ask::VerifyPartitions(_)
-        | Ask::MarkersWritten { .. }
-        | Ask::Describe(_)
-        | Ask::List(_)
-        | Ask::Overview => None,
+        Command::InitProducer(asked) => Some(&asked.id),
+        Command::AddPartitions(asked) => Some(&asked.id),
+        Command::End(asked) => Some(&asked.id),
+        Command::VerifyPartitions(_)
+        | Command::MarkersWritten { .. }
+        | Command::Describe(_)
+        | Command::List(_)
+        | Command::Overview => None,
     }
 }

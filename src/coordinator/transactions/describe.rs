@@ -1,4 +1,4 @@
-//! What is going on (DescribeTransactions, ListTransactions, metrics).
+//! DescribeTransactions, ListTransactions and the snapshot for metrics.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use crate::coordinator::TransactionalId;
 use crate::coordinator::pattern::{Pattern, TooCostly};
 use crate::types::Timestamp;
 
-/// One transactional id. Of a transaction that is being ended those partitions are shown that lack their marker.
+/// Describes one transactional id. A prepared transaction lists only the partitions that still lack
+/// a marker.
 pub(super) fn describe(
     shard: &Transactions,
     hard: &TransactionsHard,
@@ -31,17 +32,18 @@ pub(super) fn describe(
     })
 }
 
-/// Those that the filter wants, in no order. If its pattern is too costly, the list ends early.
+/// Lists the matching transactions in arbitrary order. The list is incomplete if the pattern
+/// exhausts its work budget.
 pub(super) fn list(turn: &TransactionTurn<'_>, filter: &ListFilter) -> Vec<TransactionListing> {
     let mut listed = Vec::new();
     let push = |id: &str, known: &Transaction| listed.push(TransactionListing::of(id, known));
     if let Err(error) = for_each_listed(turn.hard(), filter, turn.now.wall, push) {
-        tracing::warn!(%error, "the list of transactions is incomplete");
+        tracing::warn!(%error, "ListTransactions pattern is too expensive; the response is incomplete");
     }
     listed
 }
 
-/// Visits the transactional ids that `filter` wants, in no order.
+/// Visits the transactional ids that match `filter`, in arbitrary order.
 pub(crate) fn for_each_listed(
     hard: &TransactionsHard,
     filter: &ListFilter,
@@ -70,13 +72,13 @@ impl TransactionListing {
     }
 }
 
-/// As in Kafka, one that was never begun counts as begun long ago.
+/// As in Kafka, an id that never started a transaction counts as very old.
 fn is_older(known: &Transaction, least: Duration, now: Timestamp) -> bool {
     let age_ms = now.get().saturating_sub(known.start.get());
     i64::try_from(least.as_millis()).is_ok_and(|least| age_ms > least)
 }
 
-/// Those that are open or being ended.
+/// Lists the ongoing and prepared transactions.
 pub(super) fn overview(hard: &TransactionsHard) -> Vec<TransactionOverview> {
     let alive = hard
         .active()

@@ -1,8 +1,9 @@
-//! How a transaction ends: by its producer (EndTxn) or by the coordinator.
+//! EndTxn, and aborts initiated by the coordinator.
 //!
-//! In version 1 an end keeps the epoch, so that a repeated request looks like the first one and is known by the state. In
-//! version 2 it raises the epoch, so that a repeated request comes with the one before, and the current epoch means the next
-//! transaction, of which the coordinator may not have heard: aborting that is no error (KIP-890).
+//! Transaction version 1 keeps the epoch, so a retry looks like the original request and is
+//! recognized by the state. Version 2 bumps the epoch, so a retry carries the previous epoch. The
+//! current epoch then refers to the next transaction, which the coordinator may not have seen yet;
+//! aborting it is not an error (KIP-890).
 
 use super::add_partitions::check_producer;
 use super::metadata::is_last;
@@ -14,16 +15,16 @@ use crate::coordinator::TransactionalId;
 use crate::observe::AbortCause;
 use crate::types::{Outcome, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
-/// What an EndTxn comes to.
+/// How a valid EndTxn request is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// It is prepared now.
+    /// The transaction is prepared now.
     Prepare,
-    /// It has ended so before.
+    /// The request is a retry, and the transaction has already completed with this outcome.
     Done,
 }
 
-/// Ends a transaction as its producer asks. The answer is what the producer is from now on.
+/// Handles EndTxn. Returns the producer id and epoch for the next transaction.
 pub(super) fn end(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -56,7 +57,7 @@ pub(super) fn end(
     Ok(producer)
 }
 
-/// Aborts an open transaction for the coordinator: its producer is fenced.
+/// Aborts an ongoing transaction on the coordinator's initiative, which fences its producer.
 pub(super) fn abort(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -67,7 +68,8 @@ pub(super) fn abort(
     let now = turn.now.wall;
     let prepared = match own_version(turn) {
         TransactionVersion::V1 => known.fenced(now),
-        // Kafka lets the epoch go beyond the last one here, and a retry of the producer could then be given that.
+        // Kafka lets the epoch overflow here, and could then return that epoch to a retrying
+        // producer.
         TransactionVersion::V2 => {
             let next_id = next_id(shard, known)?;
             known.prepared(Outcome::Abort, TransactionVersion::V2, next_id, now)
@@ -78,7 +80,7 @@ pub(super) fn abort(
     Ok(())
 }
 
-/// A new producer id where the epochs of the present one end.
+/// Allocates a new producer id if the current one has exhausted its epochs.
 fn next_id(
     shard: &Transactions,
     known: &Transaction,
@@ -86,7 +88,8 @@ fn next_id(
     known.is_exhausted().then(|| shard.new_producer_id()).transpose()
 }
 
-/// Only those who can be answered well later wait for the end: who repeats the request that led to it, and who goes on.
+/// Only a request that can succeed later may wait for completion: a retry of the request that
+/// prepared the transaction, or a request for the next transaction.
 fn check_may_wait(known: &Transaction, asked: &End) -> Result<(), TransactionError> {
     let repeats = asked.version == TransactionVersion::V2
         && asked.producer.id == known.producer.id
@@ -125,7 +128,7 @@ fn judge_v2(known: &Transaction, asked: &End) -> Result<Verdict, TransactionErro
     }
 }
 
-/// True if who asks has the epoch that the last end has raised.
+/// True if the request carries the epoch from before the last bump.
 fn is_retry(known: &Transaction, asking: ProducerIdAndEpoch) -> bool {
     let had_last_epoch =
         asking.id == known.previous_id && is_last(asking.epoch) && known.producer.epoch.get() == 0;

@@ -1,33 +1,33 @@
-//! Why the coordinator of transactions refuses.
+//! The errors of the transaction coordinator.
 
-/// One variant for each Kafka error code that it leads to.
+/// Each variant maps to one Kafka error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
     /// INVALID_REQUEST.
-    #[error("the request contradicts itself")]
+    #[error("the request is invalid")]
     InvalidRequest,
     /// INVALID_TRANSACTION_TIMEOUT.
-    #[error("the transaction timeout is not above 0 or above transaction.max.timeout.ms")]
+    #[error("the transaction timeout must be positive and at most transaction.max.timeout.ms")]
     InvalidTimeout,
     /// INVALID_PRODUCER_ID_MAPPING.
-    #[error("the transactional id has another producer id, or none")]
+    #[error("the producer id is not assigned to this transactional id")]
     InvalidProducerIdMapping,
     /// PRODUCER_FENCED; INVALID_PRODUCER_EPOCH for the older versions of each API.
-    #[error("a newer producer has the transactional id")]
+    #[error("the producer was fenced by a newer one with the same transactional id")]
     ProducerFenced,
     /// CONCURRENT_TRANSACTIONS.
-    #[error("the transaction before has not ended yet")]
+    #[error("the previous transaction has not completed yet")]
     ConcurrentTransactions,
     /// INVALID_TXN_STATE.
-    #[error("the transaction is in no state for this")]
+    #[error("the operation is invalid in the transaction's current state")]
     InvalidState,
-    /// TRANSACTION_ABORTABLE (KIP-890); INVALID_TXN_STATE for versions that do not know it.
+    /// TRANSACTION_ABORTABLE (KIP-890); INVALID_TXN_STATE for API versions that predate it.
     #[error("the partition is not part of the transaction, which can only be aborted")]
     Abortable,
     /// TRANSACTIONAL_ID_NOT_FOUND.
-    #[error("there is no such transactional id")]
+    #[error("transactional id not found")]
     NotFound,
     /// COORDINATOR_NOT_AVAILABLE.
-    #[error("the coordinator cannot answer at the moment")]
+    #[error("the transaction coordinator is not available")]
     NotAvailable,
 }

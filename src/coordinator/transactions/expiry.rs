@@ -1,9 +1,9 @@
-//! Transactions that take too long, and transactional ids that nobody uses any more.
+//! Transaction timeouts and the expiration of transactional ids.
 //!
-//! A transaction is aborted at its time and not at the next of Kafka's looks every
+//! A transaction is aborted exactly at its deadline, whereas Kafka checks every
 //! `transaction.abort.timed.out.transaction.cleanup.interval.ms`. Every
-//! `transaction.remove.expired.transaction.cleanup.interval.ms` all transactional ids are looked through, some in each turn, so
-//! that no command waits for all of them.
+//! `transaction.remove.expired.transaction.cleanup.interval.ms` a round checks all idle ids. It is
+//! spread over several turns, so that commands never wait for a whole round.
 //!
 //! When coordinator memory is nearly exhausted, the longest-idle ids expire early (`evict`).
 
@@ -18,25 +18,25 @@ use crate::coordinator::packed::ScanCursor;
 use crate::observe::AbortCause;
 use crate::types::Timestamp;
 
-/// Transactional ids that one turn looks at.
+/// The number of transactional ids that one turn checks.
 const LOOKS_PER_TURN: usize = 1_000;
 
-/// Between two turns of a round, so that commands come in between.
+/// The delay between two turns of a round, which lets queued commands run.
 const TURN_GAP_MS: i64 = 1;
 
-/// Wait before a transaction is tried to be aborted again: no producer id was at hand.
+/// The backoff before retrying an abort that failed because no producer id was available.
 const RETRY_AFTER_MS: i64 = 100;
 
 /// Idle ids that one eviction compares. They are scanned in hash order, so this is a random sample.
 const EVICTION_SAMPLE: usize = 8_192;
 
-/// One in so many ids of the sample is evicted: the oldest.
+/// The oldest ids of the sample are evicted, one in this many.
 const EVICTION_DIVISOR: usize = 8;
 
 /// An id that was used more recently than this is never evicted.
 const EVICTION_IDLE_MIN_MS: i64 = 30_000;
 
-/// The pause after an eviction that found too few ids that were idle for long enough.
+/// The backoff after an eviction that found too few sufficiently idle ids.
 const EVICTION_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The progress of expiry and eviction.
@@ -47,12 +47,12 @@ pub(super) struct ExpiryRound {
     no_eviction_before: Duration,
 }
 
-/// The shard was just read: sets the timer of the first round.
+/// Schedules the first expiration round after a load.
 pub(super) fn loaded(shard: &Transactions, turn: &mut TransactionTurn<'_>) {
     set_timer(shard, turn);
 }
 
-/// The timer of an open transaction has run out.
+/// Aborts a transaction whose timeout has expired.
 pub(super) fn timed_out(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -63,19 +63,19 @@ pub(super) fn timed_out(
         return;
     }
     if known.deadline().is_none_or(|deadline| deadline > turn.now.wall) {
-        // The clock was set back.
+        // The wall clock was set back.
         return markers::watch(turn, id);
     }
     let producer = known.producer;
     match abort(shard, turn, id, AbortCause::Timeout) {
         Ok(()) => {
-            tracing::info!(transactional_id = id.as_str(), %producer, "a transaction has taken too long and is aborted");
+            tracing::info!(transactional_id = id.as_str(), %producer, "aborting transaction that exceeded its transaction.timeout.ms");
         }
         Err(_) => turn.set_timer(TransactionTimer::Timeout(id.clone()), RETRY_AFTER_MS),
     }
 }
 
-/// Forgets transactional ids whose time has come.
+/// Runs one turn of an expiration round, starting a new round if none is in progress.
 pub(super) fn expire(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     let cursor = &mut shard.expiry.cursor;
     if cursor.is_finished() {

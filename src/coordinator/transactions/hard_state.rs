@@ -1,6 +1,6 @@
-//! What the records of a shard add up to: the newest of each transactional id.
+//! The hard state of a shard: the latest record of each transactional id.
 //!
-//! An id without an open transaction is packed: it takes about 30 bytes beside its name.
+//! An id without an open transaction is stored packed, in about 30 bytes plus the id itself.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -13,46 +13,49 @@ use crate::types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion,
 };
 
-/// Bytes that an open transaction takes about: its entry, its timer, the ids of its topics.
+/// The estimated size of an open transaction: its entry, its timer and its topic ids.
 const ID_BYTES: usize = size_of::<TransactionalId>() * 2 + size_of::<Transaction>() + 400;
 
-/// Bytes that a partition takes about: twice while markers are being written, and a name that only it may hold.
+/// The estimated size of a partition. It is stored twice while markers are written, and may own its
+/// topic name.
 const PARTITION_BYTES: usize = size_of::<TopicPartition>() * 2 + 48;
 
-/// What the records of a shard add up to.
+/// The hard state of a shard of the transaction coordinator.
 #[derive(Debug, Default)]
 pub struct TransactionsHard {
-    /// Ids whose transaction is open or ending.
+    /// Ids whose transaction is ongoing or prepared.
     active: HashMap<TransactionalId, Transaction>,
     active_bytes: usize,
     idle: PackedMap,
-    /// `idle`, unpacked for the accessors that return references. The broker never fills it.
+    /// `idle`, unpacked for the accessors that return references. The broker itself never calls
+    /// them.
     unpacked: OnceLock<HashMap<TransactionalId, Transaction>>,
 }
 
 impl TransactionsHard {
-    /// What is known of a transactional id. The first call for an idle id after a change unpacks
-    /// all idle ids.
+    /// The metadata of a transactional id. The first call for an idle id after a change unpacks all
+    /// idle ids.
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         self.active.get(id).or_else(|| self.idle.get(id).and_then(|_| self.unpacked().get(id)))
     }
 
-    /// All of them, in no order. The first call after a change unpacks all idle ids.
+    /// All transactional ids, in arbitrary order. The first call after a change unpacks all idle
+    /// ids.
     pub fn iter(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
         self.active.iter().chain(self.unpacked())
     }
 
-    /// A copy of what is known of a transactional id.
+    /// A copy of the metadata of a transactional id.
     pub(super) fn lookup(&self, id: &str) -> Option<Transaction> {
         self.active.get(id).cloned().or_else(|| self.idle.get(id).map(unpack))
     }
 
-    /// Ids whose transaction is open or ending, in no order.
+    /// Ids whose transaction is ongoing or prepared, in arbitrary order.
     pub(super) fn active(&self) -> impl Iterator<Item = (&TransactionalId, &Transaction)> {
         self.active.iter()
     }
 
-    /// Ids without an open transaction, in no order.
+    /// Ids without an open transaction, in arbitrary order.
     pub(super) fn idle(&self) -> impl Iterator<Item = (&str, Transaction)> {
         self.idle.iter().map(|(id, packed)| (id, unpack(packed)))
     }
@@ -67,14 +70,14 @@ impl TransactionsHard {
         entries.map(|(id, packed)| (Timestamp::new(Unpacker::new(packed).int()), id)).collect()
     }
 
-    /// About how many bytes they take.
+    /// The estimated memory used.
     pub(super) fn bytes(&self) -> usize {
         self.active_bytes + self.idle.footprint_bytes()
     }
 
-    /// Takes over what a record says.
+    /// Applies a log entry.
     pub(super) fn apply(&mut self, entry: &Entry<TransactionRecord>) {
-        // Nobody writes to this topic in transactions: neither Kafka nor this broker.
+        // Neither Kafka nor this broker writes to this topic transactionally.
         let Entry::Record(TransactionRecord { id, value }) = entry else { return };
         self.unpacked.take();
         let before = self.active.remove(id);

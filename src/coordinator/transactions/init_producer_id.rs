@@ -1,4 +1,4 @@
-//! A producer begins or returns (InitProducerId; KIP-98, KIP-360).
+//! InitProducerId for transactional producers (KIP-98, KIP-360).
 
 use super::end_txn::abort;
 use super::metadata::is_last;
@@ -9,7 +9,8 @@ use super::{
 use crate::observe::AbortCause;
 use crate::types::{ProducerEpoch, ProducerIdAndEpoch, Timestamp};
 
-/// Gives a producer its id and epoch; whoever had the transactional id before is fenced, and what it had begun aborted first.
+/// Assigns a producer id and epoch. The previous producer of the transactional id is fenced, and
+/// its open transaction is aborted first.
 pub(super) fn init(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -45,10 +46,11 @@ pub(super) fn init(
     Ok(producer)
 }
 
-/// Refuses a producer that believes to be somebody who was fenced. Whether the epoch of an idle one is right is seen when it
-/// is raised.
+/// Rejects a producer whose claimed id and epoch were fenced. The epoch of an idle transactional id
+/// is checked later, in [`bump_epoch`].
 ///
-/// Kafka does not look at the epoch while a transaction is open, so that a fenced producer could have it aborted.
+/// Kafka does not check the epoch while a transaction is open, which lets a fenced producer abort
+/// that transaction.
 fn check_claim(
     known: &Transaction,
     current: Option<ProducerIdAndEpoch>,
@@ -60,7 +62,7 @@ fn check_claim(
         TransactionState::Ongoing => current == known.producer,
         _ => current.id == known.producer.id,
     };
-    // Its epochs were used up, and it has not heard of its new id.
+    // The producer exhausted its epochs and missed the response with its new producer id.
     let had_last_epoch = current.id == known.previous_id && is_last(current.epoch);
     match is_itself || had_last_epoch {
         true => Ok(()),
@@ -68,7 +70,7 @@ fn check_claim(
     }
 }
 
-/// What an idle transactional id becomes when its producer returns.
+/// The next state of an idle transactional id when its producer initializes.
 fn returned(
     shard: &Transactions,
     known: &Transaction,
@@ -90,8 +92,8 @@ fn returned(
     }
 }
 
-/// The answer to the same request was lost: it is given again. But the epoch that fenced the last one is never given away
-/// (Kafka fails there).
+/// Handles a retry after a lost response by returning the same id and epoch. The reserved highest
+/// epoch is never returned, so a new producer id is allocated instead (Kafka fails in this case).
 fn asked_again(
     shard: &Transactions,
     known: &Transaction,

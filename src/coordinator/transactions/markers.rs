@@ -1,4 +1,5 @@
-//! From the certain end of a transaction to its actual one: markers in all its partitions, then the record that says so.
+//! The second phase of a commit or abort: writes a marker to every partition, then the completion
+//! record (Kafka's `TransactionMarkerChannelManager`).
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use super::{
 use crate::coordinator::TransactionalId;
 use crate::types::{Outcome, TopicPartition, Uuid};
 
-/// Transactions whose markers are being written.
+/// The prepared transactions whose markers are being written.
 #[derive(Debug, Default)]
 pub(super) struct Endings {
     by_id: HashMap<TransactionalId, Ending>,
@@ -17,20 +18,20 @@ pub(super) struct Endings {
 
 #[derive(Debug)]
 struct Ending {
-    /// The errand whose reports count.
+    /// The id of the current effect. Results of other effects are ignored.
     errand: Uuid,
-    /// Where markers are missing.
+    /// The partitions that still lack a marker.
     missing: Vec<TopicPartition>,
 }
 
 impl Endings {
-    /// Where markers are missing; `None` if none are being written.
+    /// The partitions that still lack a marker, or `None` if no markers are being written.
     pub(super) fn missing(&self, id: &str) -> Option<&[TopicPartition]> {
         self.by_id.get(id).map(|ending| &ending.missing[..])
     }
 }
 
-/// Writes down how a transaction ends, and has its markers written.
+/// Writes the prepare record and requests the markers.
 pub(super) fn prepare(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -43,12 +44,12 @@ pub(super) fn prepare(
     finish(shard, turn, id);
 }
 
-/// The shard was just read: what is prepared goes on to its end, what is open is watched.
+/// After a load, resumes prepared transactions and starts the timeouts of ongoing ones.
 pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     let of = |wanted: fn(TransactionState) -> bool, turn: &TransactionTurn<'_>| {
         let found = turn.hard().active().filter(|(_, known)| wanted(known.state));
         let mut ids: Vec<_> = found.map(|(id, _)| id.clone()).collect();
-        // The same log leads to the same errands in the same order.
+        // Sort, so that the same log always yields the same effects in the same order.
         ids.sort_unstable();
         ids
     };
@@ -63,7 +64,7 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     }
 }
 
-/// Sets the timer of a transaction that is open.
+/// Starts the timeout of an ongoing transaction.
 pub(super) fn watch(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     let known = turn.hard().lookup(id.as_str());
     if let Some(deadline) = known.as_ref().and_then(Transaction::deadline) {
@@ -72,8 +73,8 @@ pub(super) fn watch(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     }
 }
 
-/// Markers are durable, or their partitions are gone. What an errand reports that no longer counts is ignored: another one
-/// is on its way.
+/// Handles partitions whose markers are durable or that were deleted. The result of a stale effect
+/// is ignored, because a newer effect is in flight.
 pub(super) fn markers_written(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
@@ -93,7 +94,7 @@ pub(super) fn markers_written(
     }
 }
 
-/// Has the markers of a prepared transaction written; without any it has ended.
+/// Requests the markers of a prepared transaction, or completes it if it has no partitions.
 fn finish(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     let Some(known) = turn.hard().lookup(id.as_str()) else { return };
     if known.partitions.is_empty() {
@@ -117,7 +118,7 @@ fn finish(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &Transac
     turn.send_out(TransactionErrand::WriteMarkers(markers));
 }
 
-/// Writes down that a transaction has ended, and takes care of those who waited for it.
+/// Writes the completion record and retries the commands that were delayed for it.
 fn complete(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
     shard.endings.by_id.remove(id);
     let Some(known) = turn.hard().lookup(id.as_str()) else { return };

@@ -1,7 +1,7 @@
-//! What a shard knows of one transactional id, and what becomes of it (Kafka's `TransactionMetadata`).
+//! The metadata of one transactional id and its transitions (Kafka's `TransactionMetadata`).
 //!
-//! Each change is a function from one value to the next, which is then written down. That the change is allowed has been
-//! decided before.
+//! Each transition is a pure function that returns the next value, which the caller writes to the
+//! log. The caller has already validated the transition.
 
 use std::sync::Arc;
 
@@ -11,39 +11,39 @@ use crate::types::{
     TransactionVersion,
 };
 
-/// The highest epoch. It is never given to a producer, so that every producer can be fenced by a higher one.
+/// The highest epoch. It is never given to a producer, so every producer can be fenced by a higher
+/// epoch.
 const EPOCH_MAX: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
-/// A transactional id: its producer and its newest transaction.
+/// The producer and the latest transaction of a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// Who may write.
+    /// The current producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// The producer id before the newest change; almost always the same.
+    /// The producer id before the last transition, which is almost always the same.
     pub previous_id: ProducerId,
-    /// The producer id once the transaction has ended, if that is another: the epochs of this one are used up.
+    /// The producer id that applies after completion, if the current one has exhausted its epochs.
     pub next_id: ProducerId,
-    /// Of KIP-939: kept where a Kafka wrote it, and never used.
+    /// The next producer epoch of KIP-939. Preserved if Kafka wrote it, but never used.
     pub next_epoch: ProducerEpoch,
-    /// The epoch that the producer had before, if it was raised for that same producer: it may ask again. [`ProducerEpoch::NONE`] if
-    /// somebody else had it. Not written down, but found again where the state tells it.
+    /// The previous epoch if the same producer bumped it, so that it can retry; otherwise
+    /// [`ProducerEpoch::NONE`]. Not persisted, but derived on load where the state implies it.
     pub last_epoch: ProducerEpoch,
-    /// Longest time from the start of a transaction to its end.
+    /// The transaction timeout.
     pub timeout_ms: i32,
-    /// Where it stands.
     pub state: TransactionState,
-    /// Where it wrote, sorted. Markers are written to all of these.
+    /// The sorted partitions of the transaction, each of which gets a marker.
     pub partitions: Arc<[TopicPartition]>,
-    /// When this was written down.
+    /// The time of the last transition.
     pub last_update: Timestamp,
-    /// When the newest transaction was begun; [`Timestamp::NONE`] before the first one.
+    /// When the latest transaction started; [`Timestamp::NONE`] before the first one.
     pub start: Timestamp,
-    /// The rules of the newest transaction.
+    /// The transaction version of the latest transaction.
     pub version: TransactionVersion,
 }
 
 impl Transaction {
-    /// A transactional id that nobody had before. Its producer has no epoch yet.
+    /// The metadata of a new transactional id, whose producer has no epoch yet.
     pub(super) fn new(id: ProducerId) -> Self {
         Self {
             producer: ProducerIdAndEpoch { id, epoch: ProducerEpoch::NONE },
@@ -65,12 +65,12 @@ impl Transaction {
         is_last(self.producer.epoch)
     }
 
-    /// True if the epoch is one that no producer ever gets.
+    /// True if the epoch is the reserved highest one, which no producer receives.
     pub(super) fn is_beyond_last(&self) -> bool {
         self.producer.epoch == EPOCH_MAX
     }
 
-    /// Who may write once the transaction has ended; the same if none is open.
+    /// The producer id and epoch that apply once the current transaction has completed.
     pub(super) fn settled(&self) -> ProducerIdAndEpoch {
         if self.version == TransactionVersion::V2 && self.next_id != ProducerId::NONE {
             return first_of(self.next_id);
@@ -78,23 +78,23 @@ impl Transaction {
         self.producer
     }
 
-    /// When an open transaction has taken too long; `None` if it may take as long as it likes (KIP-939).
+    /// When the ongoing transaction times out; `None` if it has no timeout (KIP-939).
     pub(super) fn deadline(&self) -> Option<Timestamp> {
         (self.timeout_ms != i32::MAX)
             .then(|| Timestamp::new(self.start.get().saturating_add(self.timeout_ms.into())))
     }
 
-    /// True if all of them are part of it.
+    /// True if the partition is part of the transaction.
     pub(super) fn contains(&self, partition: &TopicPartition) -> bool {
         self.partitions.binary_search(partition).is_ok()
     }
 
-    /// A producer begins anew with the next epoch. `last_epoch` is the one that may ask again.
+    /// Reinitializes the producer with the next epoch. `last_epoch` is the epoch that may retry.
     pub(super) fn with_next_epoch(&self, last_epoch: ProducerEpoch, now: Timestamp) -> Self {
         Self { producer: self.raised(), last_epoch, ..self.emptied(now) }
     }
 
-    /// A producer begins anew as another one.
+    /// Reinitializes the producer with a new producer id.
     pub(super) fn with_producer_id(
         &self,
         id: ProducerId,
@@ -104,7 +104,7 @@ impl Transaction {
         Self { producer: first_of(id), last_epoch, ..self.emptied(now) }
     }
 
-    /// A producer has asked again for what it was already given.
+    /// Transitions to `Empty`, keeping the producer id and epoch.
     pub(super) fn emptied(&self, now: Timestamp) -> Self {
         Self {
             partitions: Arc::default(),
@@ -113,7 +113,7 @@ impl Transaction {
         }
     }
 
-    /// More partitions are part of it, which has begun if it had not.
+    /// Adds partitions, starting a transaction if none is ongoing.
     pub(super) fn with_partitions(
         &self,
         more: &[TopicPartition],
@@ -129,7 +129,8 @@ impl Transaction {
         Self { partitions: partitions.into(), start, version, ..changed }
     }
 
-    /// How it ends is certain. In version 2 the epoch rises, and beyond the last one `next_id` takes over in the end.
+    /// Transitions to `PrepareCommit` or `PrepareAbort`. Transaction version 2 bumps the epoch; if
+    /// the epochs are exhausted, `next_id` takes over on completion.
     pub(super) fn prepared(
         &self,
         outcome: Outcome,
@@ -152,13 +153,13 @@ impl Transaction {
         Self { version, next_id: next_id.unwrap_or(ProducerId::NONE), ..next }
     }
 
-    /// The coordinator aborts what a producer of version 1 has begun, and fences it.
+    /// Prepares a coordinator-initiated abort under transaction version 1, and fences the producer.
     pub(super) fn fenced(&self, now: Timestamp) -> Self {
         let prepared = self.prepared(Outcome::Abort, TransactionVersion::V1, None, now);
         Self { producer: self.raised(), last_epoch: ProducerEpoch::NONE, ..prepared }
     }
 
-    /// All markers are written.
+    /// Transitions to `CompleteCommit` or `CompleteAbort` once all markers are written.
     pub(super) fn completed(&self, now: Timestamp) -> Self {
         let state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
@@ -182,7 +183,7 @@ impl Transaction {
     }
 }
 
-/// True for the highest epoch that a producer may have, and above.
+/// True for the highest epoch that a producer may receive, and above.
 pub(super) fn is_last(epoch: ProducerEpoch) -> bool {
     epoch.get() >= EPOCH_MAX.get() - 1
 }

@@ -1,12 +1,14 @@
-//! The state machine of a shard of `__transaction_state`: which producer a transactional id has, and its transaction
-//! (Kafka's `TransactionCoordinator` and `TransactionStateManager`; KIP-98, KIP-360, KIP-890).
+//! The transaction coordinator: the state machine of one `__transaction_state` partition (Kafka's
+//! `TransactionCoordinator` and `TransactionStateManager`; KIP-98, KIP-360, KIP-890).
 //!
-//! The version of a transaction is chosen by its requests, never by the cluster, but for what the coordinator ends by itself.
-//! What is prepared is certain to end: the markers are an errand, sent out again when the shard is read.
+//! The requests of a transaction determine its transaction version. The cluster's
+//! `transaction.version` applies only to aborts that the coordinator initiates. A prepared
+//! transaction always completes: its markers are requested through an effect, which is emitted
+//! again after every load.
 //!
-//! This module sends a command to the part that it is for. `transaction` holds the changes from state to state, `init`,
-//! `partitions` and `end` decide which of them a request leads to, `ending` brings what is prepared to its end, `waiting`
-//! keeps those that can be answered only then, `expiry` ends what has taken too long and forgets what is not used.
+//! This module dispatches commands. `metadata` defines the state transitions; `init_producer_id`,
+//! `add_partitions` and `end_txn` choose the transition for a request; `markers` completes prepared
+//! transactions; `delayed` holds requests until then; `expiry` handles timeouts and unused ids.
 
 mod add_partitions;
 mod commands;
@@ -54,50 +56,49 @@ use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 use crate::observe::Metrics;
 use crate::types::{ProducerId, TransactionVersion};
 
-/// A turn on a shard of transactions.
+/// A turn on a shard of the transaction coordinator.
 pub type TransactionTurn<'a> = Turn<'a, Transactions>;
 
-/// Partitions that a transaction may gain before that counts as growth, see [`Machine::grows`].
+/// The most partitions that a request may add without counting as growth; see [`Machine::grows`].
 const FEW_PARTITIONS: usize = 64;
 
-/// Where new producer ids come from.
+/// Allocates producer ids.
 pub trait ProducerIdSource: Debug + Send + Sync + 'static {
-    /// An id that nobody had before; `None` while none is at hand, and has one fetched. Never blocks.
+    /// Returns an unused id, or `None` after requesting a new block if none is available. Never
+    /// blocks.
     fn try_next(&self) -> Option<ProducerId>;
 }
 
-/// Soft state of a shard, and its settings.
+/// The soft state and settings of a shard of the transaction coordinator.
 #[derive(Debug)]
 pub struct Transactions {
-    /// The broker's settings.
     settings: Arc<TransactionSettings>,
-    /// For producers that are new or have used up their epochs.
+    /// Allocates ids for new producers and for those that have exhausted their epochs.
     producer_ids: Arc<dyn ProducerIdSource>,
-    /// Where what becomes of transactions is counted.
     metrics: Arc<Metrics>,
-    /// Where markers are still being written.
+    /// Prepared transactions whose markers are being written.
     endings: Endings,
-    /// Who waits for that.
+    /// Commands that wait for a prepared transaction to complete.
     waiting: Waiting,
-    /// How far the look for transactional ids that have expired has come.
+    /// The progress of transactional id expiration.
     expiry: ExpiryRound,
-    /// Which topics open transactions wrote to.
+    /// The ids of the topics that open transactions wrote to.
     topic_ids: TopicIds,
 }
 
-/// Timers of a shard of transactions.
+/// Identifies a timer of the transaction coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionTimer {
-    /// An open transaction has taken too long.
+    /// The timeout of an ongoing transaction.
     Timeout(TransactionalId),
-    /// Someone has waited long enough for a transaction to end.
+    /// The deadline of the oldest command that waits for this id's transaction to complete.
     Waiting(TransactionalId),
-    /// The next look for transactional ids that have expired.
+    /// The next check for expired transactional ids.
     Expiry,
 }
 
 impl Transactions {
-    /// A shard that knows nothing yet.
+    /// Creates the soft state of an empty shard.
     pub fn new(
         settings: Arc<TransactionSettings>,
         producer_ids: Arc<dyn ProducerIdSource>,
@@ -114,7 +115,8 @@ impl Transactions {
         }
     }
 
-    /// Tells the shard how to read `transaction.partition.verification.enable`, which can change.
+    /// Sets the accessor for `transaction.partition.verification.enable`, which is a dynamic
+    /// config.
     pub(crate) fn with_verification(mut self, is_on: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
         self.topic_ids.writes_are_verified = is_on;
         self
@@ -124,28 +126,30 @@ impl Transactions {
         self.producer_ids.try_next().ok_or(TransactionError::NotAvailable)
     }
 
-    /// Answers, or keeps who asked until a transaction has ended.
+    /// Executes a command and responds, or delays it until the prepared transaction has completed.
     fn carry_out(&mut self, turn: &mut TransactionTurn<'_>, asked: Asked) {
-        use TransactionCommand as Ask;
+        use TransactionCommand as Command;
         use TransactionReply as Reply;
         let verdict = match &asked.command {
-            Ask::InitProducer(ask) => {
+            Command::InitProducer(ask) => {
                 init_producer_id::init(self, turn, ask).answered(Reply::InitProducer)
             }
-            Ask::AddPartitions(ask) => {
+            Command::AddPartitions(ask) => {
                 add_partitions::add(self, turn, ask).answered(Reply::AddPartitions)
             }
-            Ask::VerifyPartitions(ask) => {
+            Command::VerifyPartitions(ask) => {
                 Some(Reply::VerifyPartitions(add_partitions::verify(self, turn, ask)))
             }
-            Ask::End(ask) => end_txn::end(self, turn, ask).answered(Reply::End),
-            Ask::MarkersWritten { id, errand, partitions } => {
+            Command::End(ask) => end_txn::end(self, turn, ask).answered(Reply::End),
+            Command::MarkersWritten { id, errand, partitions } => {
                 markers::markers_written(self, turn, id, *errand, partitions);
                 Some(Reply::MarkersWritten)
             }
-            Ask::Describe(id) => Some(Reply::Describe(describe::describe(self, turn.hard(), id))),
-            Ask::List(filter) => Some(Reply::List(describe::list(turn, filter))),
-            Ask::Overview => Some(Reply::Overview(describe::overview(turn.hard()))),
+            Command::Describe(id) => {
+                Some(Reply::Describe(describe::describe(self, turn.hard(), id)))
+            }
+            Command::List(filter) => Some(Reply::List(describe::list(turn, filter))),
+            Command::Overview => Some(Reply::Overview(describe::overview(turn.hard()))),
         };
         match verdict {
             Some(reply) => turn.answer(asked.token, reply),
@@ -154,12 +158,12 @@ impl Transactions {
     }
 }
 
-/// Why a command is not carried out now.
+/// Why a command cannot be executed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refusal {
-    /// It never will be.
+    /// The command fails with this error.
     Final(TransactionError),
-    /// It can be decided once the transaction that is being ended has ended.
+    /// The command must be retried when the prepared transaction has completed.
     UntilEnded,
 }
 
@@ -169,9 +173,9 @@ impl From<TransactionError> for Refusal {
     }
 }
 
-/// What deciding a command has come to.
+/// Converts the result of a command into its response.
 trait Decided<T> {
-    /// The reply; `None` if it must wait.
+    /// Returns `None` if the command must be delayed.
     fn answered(
         self,
         reply: impl FnOnce(Result<T, TransactionError>) -> TransactionReply,
@@ -191,17 +195,20 @@ impl<T> Decided<T> for Result<T, Refusal> {
     }
 }
 
-/// Writes down what a transactional id is from now on.
+/// Writes the new state of a transactional id. Panics on an illegal state transition.
 fn write(turn: &mut TransactionTurn<'_>, id: &TransactionalId, transaction: Transaction) {
     if let Some(before) = turn.hard().lookup(id.as_str()) {
         let (state, before) = (transaction.state, before.state);
-        assert!(state.may_follow(before), "{id:?} does not go from {before:?} to {state:?}");
+        assert!(
+            state.may_follow(before),
+            "illegal transition of {id:?} from {before:?} to {state:?}"
+        );
     }
     let format = ValueFormat::of(turn.image, transaction.version);
     turn.write(TransactionRecord { id: id.clone(), value: Some((transaction, format)) });
 }
 
-/// The rules of what the coordinator ends by itself (Kafka: those of the cluster).
+/// The transaction version for aborts that the coordinator initiates: the cluster's, as in Kafka.
 fn own_version(turn: &TransactionTurn<'_>) -> TransactionVersion {
     match turn.image.features.get(TRANSACTION_VERSION) {
         Some(2..) => TransactionVersion::V2,

@@ -1,12 +1,17 @@
 //! The records of `__transaction_state` (Kafka's `TransactionLogKey` and `TransactionLogValue`).
 //!
-//! Key: type `i16` 0, transactional id (string with an `i16` length). Value: version `i16`, then producer id `i64`, producer
-//! epoch `i16`, timeout `i32` ms, state `i8`, partitions (null when empty of state; else an array of topic and an array of
-//! `i32` each), last update `i64` ms, start `i64` ms. Version 1 is the flexible encoding of the same, with tagged fields where
-//! they are not the default: 0 previous producer id `i64` (-1), 1 next producer id `i64` (-1), 2 version of the client's rules
-//! `i16` (0), 3 next producer epoch `i16` (-1). A null value is a tombstone.
+//! ```text
+//! key:   type i16 (0) | transactional id: length i16, bytes
+//! value: version i16 | producer id i64 | producer epoch i16 | timeout ms i32 | state i8
+//!        | partitions: array of (topic, array of i32), null in state Empty
+//!        | last update ms i64 | start ms i64
+//! ```
 //!
-//! Kafka writes partitions in the order of a hash map; here they are sorted.
+//! Version 1 is the flexible encoding of the same fields, plus tagged fields that are omitted at
+//! their default: 0 previous producer id `i64` (-1), 1 next producer id `i64` (-1), 2 client
+//! transaction version `i16` (0), 3 next producer epoch `i16` (-1). A null value is a tombstone.
+//!
+//! Kafka writes partitions in hash map order; here they are sorted.
 
 use super::{Transaction, TransactionState};
 use crate::coordinator::TransactionalId;
@@ -18,18 +23,18 @@ use crate::types::{
     TopicPartition, TransactionVersion,
 };
 
-/// The feature that decides how values are written, and the rules of what the coordinator ends by itself.
+/// The feature that selects the value format, and the transaction version of aborts that the
+/// coordinator initiates.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// The only type of record.
+/// The only record type.
 const TRANSACTION: i16 = 0;
 
 /// One record; `value` is `None` in a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionRecord {
-    /// Whose.
     pub id: TransactionalId,
-    /// What is known of it from now on, and how that is written.
+    /// The new metadata, and the format in which it is encoded.
     pub value: Option<(Transaction, ValueFormat)>,
 }
 
@@ -42,15 +47,15 @@ pub enum ValueFormat {
 }
 
 impl ValueFormat {
-    /// Version 1 where the cluster has `transaction.version` 1 or later, and where version 0 would lose something: the rules of
-    /// a transaction of version 2.
+    /// `V1` if the cluster's `transaction.version` is at least 1, or if the transaction uses
+    /// version 2, which `V0` cannot represent.
     pub fn of(image: &Image, version: TransactionVersion) -> Self {
         let level = image.features.get(TRANSACTION_VERSION).copied().unwrap_or(0);
         if level >= 1 || version == TransactionVersion::V2 { Self::V1 } else { Self::V0 }
     }
 }
 
-/// Key and value.
+/// Serializes a record.
 pub fn encode(record: &TransactionRecord) -> KeyValue {
     let mut key = StructWriter::inflexible();
     key.i16(TRANSACTION);
@@ -101,15 +106,15 @@ fn tags(transaction: &Transaction) -> Tags {
     tags
 }
 
-/// `None` for a type that is not known.
+/// Deserializes a record. Returns `None` for an unknown type.
 ///
-/// Never panics, and allocates no more than a small multiple of the bytes. What follows the last field is ignored, as Kafka
-/// does: a log that it can load must load here.
+/// Never panics, and allocates at most a small multiple of the input. Trailing bytes are ignored,
+/// as in Kafka, so that any log that Kafka loads also loads here.
 pub fn decode(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<Option<TransactionRecord>, InvalidRecord> {
-    let invalid = |error: Unreadable| InvalidRecord(format!("a record of a transaction: {error}"));
+    let invalid = |error: Unreadable| InvalidRecord(format!("invalid transaction record: {error}"));
     let mut key = StructReader::inflexible(key);
     if key.i16().map_err(|error| invalid(error.into()))? != TRANSACTION {
         return Ok(None);
@@ -123,19 +128,19 @@ pub fn decode(
 enum Unreadable {
     #[error(transparent)]
     Malformed(#[from] WireError),
-    #[error("version {0} of the value is unknown, a newer Kafka wrote it")]
+    #[error("unknown value version {0}; it was probably written by a newer Kafka")]
     Version(i16),
-    #[error("{0} is no state that is written")]
+    #[error("invalid transaction state {0}")]
     State(i8),
-    #[error("{0} is no producer id and epoch")]
+    #[error("invalid producer id and epoch {0}")]
     Producer(ProducerIdAndEpoch),
-    #[error("a topic has an illegal name")]
+    #[error("invalid topic name")]
     Topic,
 }
 
 fn decode_value(bytes: &[u8]) -> Result<(Transaction, ValueFormat), Unreadable> {
     let version = StructReader::new(bytes).i16()?;
-    // The version was just read.
+    // Cannot panic: the version was just read.
     let body = &bytes[size_of::<i16>()..];
     match version {
         0 => Ok((decode_fields(&mut StructReader::inflexible(body))?, ValueFormat::V0)),
@@ -211,8 +216,8 @@ fn decode_tags(r: &mut StructReader<'_>, transaction: &mut Transaction) -> Resul
     })
 }
 
-/// The epoch before the newest, where the state tells it: every end of version 2 has raised it by one, or from the last one
-/// on to another producer id.
+/// Derives the previous epoch, which is not stored. Ending a version 2 transaction either bumps the
+/// epoch by one or, after the last epoch, moves to epoch 0 of a new producer id.
 fn last_epoch(transaction: &Transaction) -> ProducerEpoch {
     use TransactionState as S;
     let has_ended = !matches!(transaction.state, S::Empty | S::Ongoing);

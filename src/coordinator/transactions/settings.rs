@@ -1,8 +1,8 @@
-//! Settings of transactions (Kafka's `TransactionStateManagerConfig`).
+//! Transaction coordinator settings (Kafka's `TransactionStateManagerConfig`).
 
 use crate::config::Layers;
 
-/// Settings of the broker.
+/// Broker-level settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as the settings")]
 pub struct TransactionSettings {
@@ -12,7 +12,7 @@ pub struct TransactionSettings {
 }
 
 impl TransactionSettings {
-    /// The settings in force at start.
+    /// Reads the settings at startup.
     pub fn of(layers: Layers<'_>) -> Self {
         Self {
             transaction_max_timeout_ms: layers.int("transaction.max.timeout.ms"),

@@ -1,30 +1,32 @@
-//! The states of a transaction and which may follow which (Kafka's `TransactionState`).
+//! The states of a transaction and their valid transitions (Kafka's `TransactionState`).
 
 use TransactionState::*;
 
-/// Where a transaction stands.
+/// The state of a transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionState {
-    /// A producer has the transactional id; nothing was begun since.
+    /// The producer is initialized and has not started a transaction.
     Empty,
-    /// Partitions were added.
+    /// Partitions have been added.
     Ongoing,
-    /// It is certain to be committed; markers are being written.
+    /// The commit is decided, and markers are being written.
     PrepareCommit,
-    /// It is certain to be aborted; markers are being written.
+    /// The abort is decided, and markers are being written.
     PrepareAbort,
-    /// All markers are written.
+    /// All commit markers have been written.
     CompleteCommit,
-    /// All markers are written.
+    /// All abort markers have been written.
     CompleteAbort,
-    /// The transactional id has expired. Kafka has this state in memory only; here it never lasts at all.
+    /// The transactional id has expired. Kafka uses this state only in memory; this broker never
+    /// enters it.
     Dead,
-    /// A producer is being fenced. Kafka has this state in memory only; here it never lasts at all.
+    /// The producer is being fenced. Kafka uses this state only in memory; this broker never enters
+    /// it.
     PrepareEpochFence,
 }
 
 impl TransactionState {
-    /// All of them, in the order of their ids.
+    /// All states, ordered by id.
     pub const ALL: [Self; 8] = [
         Empty,
         Ongoing,
@@ -36,7 +38,7 @@ impl TransactionState {
         PrepareEpochFence,
     ];
 
-    /// As DescribeTransactions and ListTransactions call it.
+    /// The name used by DescribeTransactions and ListTransactions.
     pub fn name(self) -> &'static str {
         match self {
             Empty => "Empty",
@@ -50,38 +52,40 @@ impl TransactionState {
         }
     }
 
-    /// As records call it.
+    /// The id used in records.
     pub(super) fn id(self) -> i8 {
         self as i8
     }
 
-    /// The reverse of [`Self::id`].
+    /// The inverse of [`Self::id`].
     pub(super) fn of_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.id() == id)
     }
 
-    /// True while markers are being written: how it ends is certain, nothing else can be done with it.
+    /// True while markers are being written: the outcome is decided and the transaction accepts no
+    /// changes.
     pub fn is_ending(self) -> bool {
         matches!(self, PrepareCommit | PrepareAbort)
     }
 
-    /// True if the log may hold it.
+    /// True if a record may have this state.
     pub(super) fn is_written(self) -> bool {
         !matches!(self, Dead | PrepareEpochFence)
     }
 
-    /// True if nothing is open: a producer may begin, and the transactional id may expire.
+    /// True if no transaction is open, so a new one may start and the transactional id may expire.
     pub(super) fn is_idle(self) -> bool {
         matches!(self, Empty | CompleteCommit | CompleteAbort)
     }
 
-    /// True if a record of this state may come after one of `before`.
+    /// True if the transition from `before` to this state is valid.
     pub(super) fn may_follow(self, before: Self) -> bool {
         match self {
             Empty | Dead => before.is_idle(),
             Ongoing => before.is_idle() || before == Ongoing,
             PrepareCommit | PrepareEpochFence => before == Ongoing,
-            // Version 2 aborts what was not begun: the producer may not know whether it was.
+            // Transaction version 2 may abort without an ongoing transaction, because the producer
+            // cannot always know whether one started.
             PrepareAbort => before.is_idle() || matches!(before, Ongoing | PrepareEpochFence),
             CompleteCommit => before == PrepareCommit,
             CompleteAbort => before == PrepareAbort,

@@ -1,4 +1,4 @@
-//! One shard of transactions under a test's control: its producer ids count up.
+//! A transaction coordinator shard for tests, with sequential producer ids.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::types::{
     Outcome, PartitionIndex, ProducerEpoch, ProducerIdAndEpoch, TopicName, TopicPartition,
 };
 
-/// Producer ids from 1000 on, as long as there are some.
+/// Allocates producer ids from 1000 upwards, until an optional limit is reached.
 #[derive(Debug)]
 pub(super) struct CountedIds {
     next: AtomicI64,
@@ -24,7 +24,7 @@ impl CountedIds {
         Arc::new(Self { next: AtomicI64::new(1000), left: AtomicI64::new(i64::MAX) })
     }
 
-    /// From now on there are only so many.
+    /// Limits the remaining ids to `count`.
     pub(super) fn leave(&self, count: i64) {
         self.left.store(count, Ordering::Relaxed);
     }
@@ -42,14 +42,14 @@ impl ProducerIdSource for CountedIds {
 
 type Shard = Stepped<Transactions, Vec<KeyValue>, WriteMarkers>;
 
-/// A shard that a test steps through, and what it was made of.
+/// A transaction coordinator shard under test, with its dependencies.
 pub(super) struct Stepper {
     shard: Shard,
     pub(super) ids: Arc<CountedIds>,
     pub(super) metrics: Arc<Metrics>,
 }
 
-/// Kafka's, but for round numbers.
+/// Kafka's default settings.
 pub(super) fn settings() -> TransactionSettings {
     TransactionSettings {
         transaction_max_timeout_ms: 900_000,
@@ -69,20 +69,20 @@ impl Stepper {
         Self { shard: Shard::begin(transactions, image), ids, metrics }
     }
 
-    /// All markers that are to be written are.
+    /// Reports all requested markers as written.
     pub(super) fn write_markers(&mut self) {
         for errand in std::mem::take(&mut self.errands) {
             self.report(&errand, errand.partitions.clone());
         }
     }
 
-    /// Some markers of an errand are written.
+    /// Reports the markers of some partitions as written.
     pub(super) fn report(&mut self, errand: &WriteMarkers, partitions: Vec<TopicPartition>) {
         let WriteMarkers { id, errand, .. } = errand.clone();
         self.ask(TransactionCommand::MarkersWritten { id, errand, partitions });
     }
 
-    /// The process dies; another one reads the log. Whoever waited hears nothing, errands are lost.
+    /// Simulates a crash and reload. Pending responses and effects are lost.
     pub(super) fn restart(&mut self) {
         let source = Arc::clone(&self.ids) as Arc<dyn ProducerIdSource>;
         let settings = Arc::clone(&self.machine.settings);
@@ -91,7 +91,7 @@ impl Stepper {
         self.loaded();
     }
 
-    /// Puts a transactional id into a state, as if it had been read from the log.
+    /// Sets the state of a transactional id by appending a record and reloading.
     pub(super) fn put(&mut self, id: &str, transaction: Transaction) {
         let record =
             TransactionRecord { id: id.into(), value: Some((transaction, ValueFormat::V1)) };
@@ -118,7 +118,7 @@ impl DerefMut for Stepper {
     }
 }
 
-/// Transactions write plain records only.
+/// The transaction coordinator writes only non-transactional records.
 impl Log<Transactions> for Vec<KeyValue> {
     fn append(&mut self, write: &Write<TransactionRecord>) {
         let Write::Record(record) = write else { panic!("only plain records are written") };
@@ -143,7 +143,7 @@ impl From<TransactionErrand> for WriteMarkers {
     }
 }
 
-/// What producers ask for, in few words.
+/// Shorthands for producer requests.
 impl Stepper {
     pub(super) fn init(
         &mut self,

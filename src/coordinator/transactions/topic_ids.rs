@@ -1,8 +1,8 @@
 //! Which incarnation of each topic an open transaction wrote to.
 //!
 //! Transaction records name topics but not their ids. If a topic is deleted and created again while
-//! a transaction is open, the new topic gets a marker only in partitions that the producer has added
-//! or verified since. This is soft state: after a restart, the topics of that moment count.
+//! a transaction is open, the new topic gets a marker only in partitions that the producer has
+//! added or verified since. This is soft state: after a restart, the topics of that moment count.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::types::{TopicId, TopicName, TopicPartition};
 /// The topic ids of the open transactions of a shard.
 pub(super) struct TopicIds {
     by_transaction: HashMap<TransactionalId, Bindings>,
-    /// True while no producer can write to a partition without asking the coordinator first.
+    /// True while every transactional write is verified with the coordinator first.
     pub(super) writes_are_verified: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
@@ -29,7 +29,8 @@ struct Bindings {
 }
 
 impl TopicIds {
-    /// The producer is about to write to `used`; its transaction already has the partitions `known`.
+    /// Records the topic ids for a write to `used`, in a transaction that already has the
+    /// partitions `existing`.
     pub(super) fn bind<'a>(
         &mut self,
         image: &Image,
@@ -48,7 +49,8 @@ impl TopicIds {
         }
     }
 
-    /// The transaction ends: removes the partitions whose topic was deleted after they were added.
+    /// Removes from an ending transaction the partitions whose topic was deleted after they were
+    /// added.
     pub(super) fn drop_deleted(
         &mut self,
         image: &Image,
@@ -61,7 +63,8 @@ impl TopicIds {
             deleted.contains(partition)
                 || topics.get(topic).is_some_and(|it| *it != id_of(image, topic))
         };
-        // An unverified write may have opened the transaction in the new topic, which needs its marker.
+        // An unverified write may have opened the transaction in the new topic, which needs its
+        // marker.
         if ending.partitions.iter().any(is_deleted) && (self.writes_are_verified)() {
             let kept = ending.partitions.iter().filter(|partition| !is_deleted(partition));
             ending.partitions = kept.cloned().collect();

@@ -1,4 +1,4 @@
-//! Requests that no client should send: Kafka's error, and nothing left behind.
+//! Invalid requests get Kafka's error code and change no state.
 
 use super::*;
 
@@ -102,7 +102,7 @@ fn a_protocol_that_is_named_twice_counts_once() {
     let token = bench.join(&twice);
     let answer = bench.joined(token);
     assert_eq!(answer.protocol_name.as_deref(), Some("range"));
-    assert_eq!(answer.members[0].metadata, topics(&["t"]), "the first of a name");
+    assert_eq!(answer.members[0].metadata, topics(&["t"]), "the first entry for a name wins");
     let second = bench.join(&Consumer { version: 3, ..Consumer::new() });
     let first = bench.join(&twice.as_member(&answer.member_id));
     assert_eq!(bench.joined(first).error_code, 0);

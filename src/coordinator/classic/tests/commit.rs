@@ -1,4 +1,4 @@
-//! What a group allows with its offsets.
+//! Offset commit validation, subscriptions and offset expiration in a classic group.
 
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
@@ -173,7 +173,7 @@ fn retention_counts_from_the_time_at_which_the_last_member_left() {
     value.current_state_timestamp = Timestamp::new(-1);
     let old = restored(&GroupId::new(GROUP), &value, &Footprint::default());
     bench.stepper.machine.classic.insert(GroupId::new(GROUP), old);
-    assert_eq!(bench.offset_expiry(), OffsetExpiry::Committed, "a record that does not say");
+    assert_eq!(bench.offset_expiry(), OffsetExpiry::Committed, "the record has no state timestamp");
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn in_a_transaction_neither_the_state_nor_a_missing_name_stands_in_the_way() {
     };
     let member = &members[0];
     assert_eq!(check(&bench, member), Ok(()));
-    assert_eq!(check(&bench, &nobody()), Ok(()), "versions that cannot name a member");
+    assert_eq!(check(&bench, &nobody()), Ok(()), "old versions have no member id");
     for generation in [-1, 1, 3] {
         let refused = check(&bench, &Consumer { generation, ..member.clone() });
         assert_eq!(refused, Err(ResponseError::IllegalGeneration), "{generation}");

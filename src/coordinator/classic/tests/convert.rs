@@ -1,4 +1,4 @@
-//! Handing a group over to the new protocol, and taking one back.
+//! Removing a classic group for an upgrade, and creating one for a downgrade.
 
 use super::*;
 use crate::coordinator::MemberId;
@@ -71,5 +71,5 @@ fn a_group_that_is_taken_back_is_stable_and_may_rebalance() {
     bench.stepper.turn(|groups, turn| classic::rebalance(groups, turn, &group, "downgraded"));
     assert_eq!(bench.heartbeat(&of("a")), Err(ResponseError::RebalanceInProgress));
     bench.stepper.advance_ms(SESSION_MS as u64);
-    assert_eq!(bench.state(), "Empty", "sessions run");
+    assert_eq!(bench.state(), "Empty", "session timers are running");
 }

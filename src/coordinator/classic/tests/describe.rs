@@ -1,4 +1,4 @@
-//! What is shown of a group.
+//! DescribeGroups for classic groups.
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 

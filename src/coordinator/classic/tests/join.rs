@@ -77,7 +77,7 @@ fn a_second_member_makes_the_first_one_join_again() {
     let (mut bench, members) = Bench::stable(1);
     let second = Consumer::new();
     let id = bench.new_member_id(&second);
-    assert_eq!(bench.state(), "Stable", "an id alone changes nothing");
+    assert_eq!(bench.state(), "Stable", "a pending member triggers no rebalance");
     let second = bench.join(&second.as_member(&id));
     assert_eq!(bench.state(), "PreparingRebalance");
     assert_eq!(bench.heartbeat(&members[0]), Err(ResponseError::RebalanceInProgress));
@@ -145,7 +145,7 @@ fn a_new_member_is_waited_for_no_longer_than_five_minutes() {
     bench.pass_ms(1, &[&members[0]]);
     let answer = bench.joined(token);
     assert_eq!(error(answer.error_code), ResponseError::UnknownMemberId);
-    assert_eq!(&*answer.member_id, "", "it begins again as an unknown member");
+    assert_eq!(&*answer.member_id, "", "the client must rejoin without a member id");
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn a_member_that_shares_no_protocol_or_type_is_refused() {
     assert_eq!(bench.join_error(&foreign).0, ResponseError::InconsistentGroupProtocol);
     let connect = Consumer { protocol_type: "connect", ..Consumer::new() };
     assert_eq!(bench.join_error(&connect).0, ResponseError::InconsistentGroupProtocol);
-    assert_eq!(bench.heartbeat(&members[0]), Ok(()), "nobody else notices");
+    assert_eq!(bench.heartbeat(&members[0]), Ok(()), "other members are unaffected");
     let changed = Consumer { protocols: foreign.protocols, ..members[0].clone() };
     let (refused, id) = bench.join_error(&changed);
     assert_eq!((refused, &id), (ResponseError::InconsistentGroupProtocol, &members[0].member_id));
@@ -323,7 +323,7 @@ fn a_full_group_takes_no_new_members() {
     assert_eq!(bench.state(), "Stable");
     let tokens = [bench.join(&members[0]), bench.join(&members[1])];
     for token in tokens {
-        assert_eq!(bench.joined(token).error_code, 0, "its own members may");
+        assert_eq!(bench.joined(token).error_code, 0, "existing members may rejoin");
     }
 }
 

@@ -17,7 +17,7 @@ fn the_last_member_leaves_an_empty_group_that_is_written_down() {
     assert_eq!((written.protocol.as_deref(), written.leader.as_ref()), (None, None));
     assert_eq!(written.protocol_type, "consumer");
     bench.stepper.advance_ms(500_000);
-    assert_eq!(bench.stepper.log.len(), before + 1, "nothing runs out any more");
+    assert_eq!(bench.stepper.log.len(), before + 1, "no timer is left");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The classic protocol step by step, with a manual clock. Expected values are Kafka 4.4's.
+//! Tests of the classic protocol on a manual clock. Expected values are those of Kafka 4.4.
 
 mod bad_input;
 mod commit;
@@ -39,18 +39,18 @@ use crate::coordinator::test_groups::Stepper;
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
 const REBALANCE_MS: i32 = 60_000;
-/// Newest versions of the APIs.
+/// The newest API versions.
 const JOIN: i16 = 9;
 const SYNC: i16 = 5;
 const HEARTBEAT: i16 = 4;
 const LEAVE: i16 = 5;
 
-/// A shard with one group in the middle of the test.
+/// A shard with one group under test.
 struct Bench {
     stepper: Stepper,
 }
 
-/// What one client would send.
+/// The request fields of one client.
 #[derive(Clone, Debug)]
 struct Consumer {
     version: i16,
@@ -64,7 +64,7 @@ struct Consumer {
 }
 
 impl Consumer {
-    /// Unknown yet, of the protocol `range`.
+    /// A new consumer that supports the `range` protocol.
     fn new() -> Self {
         Self {
             version: JOIN,
@@ -117,7 +117,7 @@ impl Bench {
         Self { stepper: Stepper::new(settings) }
     }
 
-    /// With members that start together, each of the protocol `range`; the first one leads. All are stable.
+    /// A stable group of `size` members that use the `range` protocol. The first is the leader.
     fn stable(size: usize) -> (Self, Vec<Consumer>) {
         let mut bench = Self::new();
         let consumers = vec![Consumer::new(); size];
@@ -125,7 +125,7 @@ impl Bench {
         (bench, members)
     }
 
-    /// Brings consumers into one generation and to the end of it; the first of them leads.
+    /// Joins and syncs the consumers into one stable generation. The first is the leader.
     fn settle(&mut self, consumers: Vec<Consumer>) -> Vec<Consumer> {
         let mut members: Vec<Consumer> = Vec::new();
         for consumer in consumers {
@@ -135,7 +135,7 @@ impl Bench {
             };
             members.push(consumer.as_member(&id));
         }
-        // The first one alone, then all of them.
+        // Join the first member alone, then all of them.
         let first = self.join(&members[0]);
         let first = self.joined(first);
         members[0].member_id = first.member_id.to_string();
@@ -156,7 +156,7 @@ impl Bench {
         members
     }
 
-    /// SyncGroup of everyone, the leader's first; each is assigned its own member id.
+    /// Sends SyncGroup for every member, the leader first. Each member's assignment is its own id.
     fn sync_all(&mut self, members: &[Consumer]) {
         let parts = members.iter().map(|member| (&*member.member_id, &*member.member_id));
         let parts: Vec<_> = parts.collect();
@@ -168,7 +168,7 @@ impl Bench {
         }
     }
 
-    /// JoinGroup that asks for an id.
+    /// Sends a JoinGroup that obtains a member id.
     fn new_member_id(&mut self, consumer: &Consumer) -> String {
         let token = self.join(consumer);
         let answer = self.joined(token);
@@ -184,7 +184,7 @@ impl Bench {
         self.stepper.send(GroupCommand::Join(call(version, request)))
     }
 
-    /// The answer to a JoinGroup, if there is one yet.
+    /// The JoinGroup response, if it has been sent.
     fn join_answer(&mut self, token: Token) -> Option<JoinGroupResponse> {
         self.stepper.take(token).map(|reply| match reply {
             GroupReply::Join(answer) => answer,
@@ -194,10 +194,10 @@ impl Bench {
 
     #[track_caller]
     fn joined(&mut self, token: Token) -> JoinGroupResponse {
-        self.join_answer(token).expect("JoinGroup is answered")
+        self.join_answer(token).expect("a JoinGroup response")
     }
 
-    /// JoinGroup that is answered at once with an error.
+    /// Sends a JoinGroup that must fail immediately.
     #[track_caller]
     fn join_error(&mut self, consumer: &Consumer) -> (ResponseError, String) {
         let token = self.join(consumer);
@@ -224,7 +224,7 @@ impl Bench {
 
     #[track_caller]
     fn synced(&mut self, token: Token) -> SyncGroupResponse {
-        self.sync_answer(token).expect("SyncGroup is answered")
+        self.sync_answer(token).expect("a SyncGroup response")
     }
 
     #[track_caller]
@@ -256,14 +256,14 @@ impl Bench {
         }
     }
 
-    /// LeaveGroup of one member; its outcome.
+    /// Sends LeaveGroup for one member and returns its error code.
     fn leave_one(&mut self, member: &Consumer) -> i16 {
         let answer = self.leave(LEAVE, leave_request(&[(&member.member_id, member.instance)]));
         assert_eq!(answer.error_code, 0);
         answer.members[0].error_code
     }
 
-    /// Time passes, and those who live send heartbeats meanwhile.
+    /// Advances the clock while the members in `alive` send heartbeats.
     fn pass_ms(&mut self, ms: u64, alive: &[&Consumer]) {
         let mut left = ms;
         while left > 0 {
@@ -276,7 +276,7 @@ impl Bench {
         }
     }
 
-    /// The group as ListGroups names its state; `Dead` if there is none.
+    /// The state name used by ListGroups; `Dead` if the group does not exist.
     fn state(&self) -> &'static str {
         GroupKind::Consumer.state(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
     }
@@ -289,7 +289,7 @@ impl Bench {
         &self.stepper.machine.classic[GROUP]
     }
 
-    /// What the records say.
+    /// The group's persisted state.
     fn written(&self) -> Option<&ClassicGroupValue> {
         match self.stepper.hard.groups.get(GROUP)? {
             HardGroup::Classic(value) => Some(value),

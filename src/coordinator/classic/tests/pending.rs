@@ -1,4 +1,4 @@
-//! Ids that were given out, and what becomes of them.
+//! Pending members, which have a member id but have not joined with it.
 
 use super::*;
 use crate::coordinator::group_state::classic::pending::PENDING_MAX;
@@ -32,7 +32,7 @@ fn abandoned_ids_cost_nothing_once_their_time_is_up() {
     bench.pass_ms(SESSION_MS as u64, &[&members[0], &members[1]]);
     assert!(bench.group().pending.is_empty());
     assert_eq!((bench.state(), bench.size()), ("Stable", 2));
-    assert_eq!(bench.stepper.log.len(), before, "nothing was written of them");
+    assert_eq!(bench.stepper.log.len(), before, "pending members are not persisted");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_client_that_asked_twice_is_in_once_its_first_id_is_forgotten_or_has_left() 
         if leaves {
             assert_eq!(bench.leave_one(&Consumer::new().as_member(&ghost)), 0);
         }
-        // The first generation of a group waits for nobody; the next one does.
+        // The first generation does not wait for pending members; the next one does.
         let first = bench.join(&Consumer::new().as_member(&member));
         let generation = bench.joined(first).generation_id;
         let other = bench.join(&Consumer { version: 3, ..Consumer::new() });
@@ -62,7 +62,7 @@ fn a_client_that_asked_twice_is_in_once_its_first_id_is_forgotten_or_has_left() 
 #[test]
 fn the_last_member_that_dies_beside_a_pending_one_leaves_an_empty_group() {
     let (mut bench, members) = Bench::stable(1);
-    // Half in: it asks for an id and says nothing more, for longer than the member lives.
+    // A pending member that never joins, with a longer session timeout than the real member.
     let silent = Consumer { session_timeout_ms: 4 * SESSION_MS, ..Consumer::new() };
     let pending = bench.new_member_id(&silent);
     bench.stepper.advance_ms(SESSION_MS as u64);
@@ -82,7 +82,10 @@ fn who_dies_or_leaves_while_a_pending_one_holds_up_the_join_leaves_no_group_that
         let (mut bench, members) = Bench::stable(2);
         let pending = bench.new_member_id(&Consumer::new());
         let waiting = bench.join(&members[0]);
-        assert!(bench.join_answer(waiting).is_none(), "for the other one and the pending one");
+        assert!(
+            bench.join_answer(waiting).is_none(),
+            "the join waits for the other member and the pending one"
+        );
         if leaves {
             for member in &members {
                 assert_eq!(bench.leave_one(member), 0);

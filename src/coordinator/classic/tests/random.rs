@@ -1,8 +1,9 @@
-//! Members that come, go, crash, stall and repeat themselves, across restarts of the coordinator.
+//! A property test in which members join, leave, crash, stall and retry while the coordinator
+//! restarts.
 //!
-//! Each of the simulated consumers follows the client's side of the protocol. Whatever happens, a generation never goes back while
-//! the coordinator lives, has one leader, one protocol, and no part of it is given to two members. Once nothing goes wrong any
-//! more, the group is stable after a bounded number of steps.
+//! Each simulated consumer follows the client side of the protocol. Between restarts the generation
+//! never decreases, each generation has one leader and one protocol, and no assignment goes to two
+//! members. Once the faults stop, the group becomes stable within a bounded number of steps.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +12,11 @@ use proptest::prelude::*;
 use super::*;
 
 const CLIENTS: usize = 6;
-/// A rebalance may have to wait for its time-out (60 s), and then for a session (10 s) of someone who is dead; twice.
+/// Allows for two rounds of a rebalance timeout (60 s) followed by a dead member's session timeout
+/// (10 s).
 const CALM_SECONDS_MAX: usize = 150;
 
-/// A consumer as the coordinator cannot see it.
+/// The client-side state of a consumer.
 #[derive(Clone, Debug)]
 struct Client {
     consumer: Consumer,
@@ -23,28 +25,28 @@ struct Client {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
-    /// Not there, or dead without a word.
+    /// Not started, or crashed.
     Gone,
-    /// Will join with what it knows.
+    /// About to send JoinGroup.
     Joins,
     WaitsToJoin(Token),
-    /// Will sync; a leader with these members.
+    /// About to send SyncGroup.
     Syncs,
     WaitsToSync(Token),
     Works,
 }
 
-/// What goes wrong, or right.
+/// A step or fault of the simulation.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Step(usize),
     Start(usize),
     Leave(usize),
-    /// Dies; comes back, if it does, without its member id.
+    /// Crashes the client, which loses its member id.
     Crash(usize),
-    /// Sends what it sent last once more and hears only the newer answer.
+    /// Resends the last request and reads only the newer response.
     Repeat(usize),
-    /// Says something in the name of a generation or a member that it is not.
+    /// Sends requests with a wrong generation or member id.
     Lie(usize, i32),
     Pass(u16),
     Restart,
@@ -68,9 +70,9 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 struct World {
     bench: Bench,
     clients: Vec<Client>,
-    /// Leader and protocol that members were told, by life of the coordinator and generation.
+    /// The leader and protocol reported to members, by coordinator run and generation.
     told: BTreeMap<(usize, i32), (String, String)>,
-    /// Who was given which part, likewise.
+    /// The owner of each assignment, by coordinator run and generation.
     parts: BTreeMap<(usize, i32, String), String>,
     life: usize,
     generation: i32,
@@ -83,7 +85,7 @@ impl World {
             ..GroupSettings::default()
         };
         let client = |at: usize| {
-            // All speak both: a restart leaves only the one that was chosen.
+            // All members support both protocols, because a restart keeps only the selected one.
             let protocols = [&["range", "sticky"], &["sticky", "range"]][at % 2];
             let instance = ["a", "b"].get(at).copied();
             let version = [9, 9, 3, 8, 9, 0][at];
@@ -168,7 +170,7 @@ impl World {
 
     fn sync(&mut self, at: usize) {
         let consumer = self.clients[at].consumer.clone();
-        // As the leader would: every member that the coordinator has gets a part of its own.
+        // Act as the leader: give every member a distinct assignment.
         let members = self.bench.stepper.machine.classic.get(GROUP);
         let ids = members.map(|group| group.member_ids()).unwrap_or_default();
         let parts: Vec<(&str, &str)> = ids.iter().map(|id| (id.as_str(), id.as_str())).collect();
@@ -194,7 +196,7 @@ impl World {
         assert!(key.2.is_empty() || *known == owner, "{key:?} belongs to {known} and {owner}");
     }
 
-    /// What a client does about an outcome.
+    /// Reacts to an error code as a client does.
     fn obey(&mut self, at: usize, outcome: Result<(), ResponseError>) {
         let client = &mut self.clients[at];
         match outcome {
@@ -204,7 +206,7 @@ impl World {
                 client.consumer.member_id.clear();
                 client.phase = Phase::Joins;
             }
-            // Fatal for the client; its owner starts another.
+            // Fatal for the client; the application must start a new one.
             Err(ResponseError::FencedInstanceId) => {
                 client.consumer.member_id.clear();
                 client.phase = Phase::Gone;
@@ -254,7 +256,7 @@ impl World {
         self.life += 1;
         self.generation = 0;
         for client in &mut self.clients {
-            // Connections broke: clients send again what they had no answer to.
+            // Connections were closed, so clients resend their outstanding requests.
             client.phase = match client.phase {
                 Phase::WaitsToJoin(_) => Phase::Joins,
                 Phase::WaitsToSync(_) => Phase::Syncs,
@@ -265,7 +267,7 @@ impl World {
 
     fn check(&mut self) {
         let Some(group) = self.bench.stepper.machine.classic.get(GROUP) else { return };
-        assert!(group.generation >= self.generation, "generations do not go back");
+        assert!(group.generation >= self.generation, "the generation must not decrease");
         self.generation = group.generation;
         let joining = group.members().filter(|(_, member)| member.is_joining()).count();
         assert_eq!(group.joining_count(), joining);
@@ -283,7 +285,8 @@ impl World {
         }
     }
 
-    /// Nothing goes wrong any more: those who live step in turns. Returns once they have settled, or have not for long.
+    /// Steps all live clients without faults until the group is stable or the time limit is
+    /// reached.
     fn calm(&mut self) {
         for _ in 0..CALM_SECONDS_MAX {
             for at in 0..CLIENTS {
@@ -297,7 +300,7 @@ impl World {
         }
     }
 
-    /// Every client that lives works in the newest generation, and the group has no one else.
+    /// True if the group consists of exactly the live clients, all in the newest generation.
     fn is_settled(&self) -> bool {
         let alive: Vec<&Client> =
             self.clients.iter().filter(|client| client.phase != Phase::Gone).collect();
@@ -314,7 +317,7 @@ impl World {
 }
 
 impl super::super::ClassicGroup {
-    /// `Empty` and nothing else.
+    /// True if the group is `Empty` and has no members.
     fn is_settled_empty(&self) -> bool {
         self.members().len() == 0
             && self.state == crate::coordinator::group_state::classic::group::State::Empty

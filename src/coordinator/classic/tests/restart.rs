@@ -1,4 +1,4 @@
-//! What is written of a group, and what is left of it after a restart.
+//! The records of a classic group, and its state after a restart.
 
 use super::*;
 use crate::coordinator::groups::GroupsHard;
@@ -168,7 +168,8 @@ fn a_tombstone_of_a_group_that_is_of_the_new_protocol_by_now_ends_nothing() {
     assert!(matches!(hard.groups.get(&group), Some(HardGroup::Consumer(_))));
 }
 
-/// What Kafka 4.4.0 wrote of the group `g-classic` of the golden directory: new, in its first generation, empty.
+/// The records that Kafka 4.4.0 wrote for the group `g-classic` in the golden directory: created,
+/// first generation, empty.
 const KAFKA: [&[u8]; 3] = [
     b"\0\x03\0\0\0\0\0\0\xff\xff\xff\xff\0\0\x01\xa2)\xe7\xdc2\0\0\0\0",
     b"\0\x03\0\x08consumer\0\0\0\x01\0\x05range\x005golden-g-classic-42d0b8dd-de08-4443-bb5a-a7653ff8c53d\0\

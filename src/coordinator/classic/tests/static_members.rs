@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A stable group of two static members, `a` leading `b`.
+/// A stable group of two static members; `a` is the leader.
 fn stable() -> (Bench, Consumer, Consumer) {
     let mut bench = Bench::new();
     let members = vec![Consumer::with_instance("a"), Consumer::with_instance("b")];
@@ -34,11 +34,11 @@ fn a_restarted_member_takes_its_place_without_a_rebalance() {
     assert_eq!((answer.error_code, answer.generation_id), (0, 2));
     assert_ne!(&*answer.member_id, b.member_id);
     assert_eq!((&*answer.leader, answer.skip_assignment), (&*a.member_id, false));
-    assert_eq!(bench.stepper.log.len(), before + 1, "its new id is written down");
-    assert_eq!(bench.heartbeat(&a), Ok(()), "nobody else notices");
+    assert_eq!(bench.stepper.log.len(), before + 1, "the new member id is persisted");
+    assert_eq!(bench.heartbeat(&a), Ok(()), "other members are unaffected");
     let again = Consumer { generation: 2, ..b.as_member(&answer.member_id) };
     let token = bench.sync(&again, &[]);
-    assert_eq!(bench.synced(token).assignment, b.member_id.as_bytes(), "what it had");
+    assert_eq!(bench.synced(token).assignment, b.member_id.as_bytes(), "the assignment is kept");
     assert_eq!(bench.heartbeat(&again), Ok(()));
 }
 

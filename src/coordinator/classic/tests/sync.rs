@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Two members that have been told generation 3 and have not synced; the first leads.
+/// Two members that have joined generation 3 and have not synced. The first is the leader.
 fn completing() -> (Bench, Vec<Consumer>) {
     let (mut bench, mut members) = Bench::stable(2);
     let tokens = [bench.join(&members[0]), bench.join(&members[1])];
@@ -34,7 +34,7 @@ fn followers_wait_for_the_leader_and_all_get_their_part() {
     assert_eq!(
         bench.synced(late).assignment,
         members[1].member_id.as_bytes(),
-        "again, when stable"
+        "a stable group returns the assignment again"
     );
 }
 
@@ -109,7 +109,7 @@ fn a_member_that_waits_for_its_assignment_is_not_expected_to_send_heartbeats() {
     bench.pass_ms(SESSION_MS as u64 - 1, &[&members[0]]);
     assert_eq!(bench.size(), 2);
     bench.pass_ms(1, &[&members[0]]);
-    assert_eq!(bench.size(), 1, "its session began with the answer");
+    assert_eq!(bench.size(), 1, "the session restarted with the SyncGroup response");
 }
 
 #[test]
@@ -153,5 +153,5 @@ fn a_sync_must_name_member_generation_and_protocol() {
     }
     let old = good().with_protocol_type(None).with_protocol_name(None);
     let token = bench.send_sync(old);
-    assert_eq!(bench.synced(token).error_code, 0, "before version 5 nobody names a protocol");
+    assert_eq!(bench.synced(token).error_code, 0, "versions before 5 have no protocol fields");
 }

@@ -1,16 +1,19 @@
-//! Even and sticky as far as subscriptions allow (Kafka's `UniformHeterogeneousAssignmentBuilder`).
+//! The uniform assignor for members with different subscriptions (Kafka's
+//! `UniformHeterogeneousAssignmentBuilder`).
 //!
-//! Topics with the most partitions for each subscriber come first, as they leave the least choice. What nobody has goes to
-//! the subscriber with the least; then, topic by topic, partitions move from the one with the most to the one with the least
-//! until these two differ by no more than one. With subscriptions that overlap, one topic's moves can make room for another's,
-//! hence several rounds.
+//! Topics with the most partitions per subscriber are processed first, because they constrain the
+//! result most. Unassigned partitions go to the least loaded subscriber. Then, topic by topic,
+//! partitions move from the most loaded to the least loaded subscriber until their loads differ by
+//! at most one. With overlapping subscriptions, moves in one topic can enable moves in another, so
+//! balancing runs for several rounds.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{NOBODY, Owners, Problem, number};
 
-/// Rounds over all topics. Each halves what is uneven, more or less; one is enough unless subscriptions overlap.
+/// The most balancing rounds. Each roughly halves the imbalance; one is enough unless subscriptions
+/// overlap.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn assign(problem: &Problem<'_>, topics_of: &[Vec<usize>]) -> Owners {
@@ -46,7 +49,8 @@ fn subscribers(problem: &Problem<'_>, topics_of: &[Vec<usize>]) -> Vec<Vec<usize
     subscribers
 }
 
-/// Topics that somebody subscribes to: the most partitions for each subscriber first, then the fewest subscribers.
+/// The topics that have subscribers, sorted by most partitions per subscriber, then by fewest
+/// subscribers.
 fn order(problem: &Problem<'_>, subscribers: &[Vec<usize>]) -> Vec<usize> {
     let is_wanted = |topic: &usize| !subscribers[*topic].is_empty();
     let mut order: Vec<usize> = (0..subscribers.len()).filter(is_wanted).collect();
@@ -61,12 +65,12 @@ fn order(problem: &Problem<'_>, subscribers: &[Vec<usize>]) -> Vec<usize> {
 
 struct State {
     owners: Owners,
-    /// How many partitions each member has.
+    /// The number of partitions assigned to each member.
     loads: Vec<usize>,
 }
 
 impl State {
-    /// Gives away what nobody has.
+    /// Gives each unassigned partition of a topic to its least loaded subscriber.
     fn fill(&mut self, topic: usize, subscribers: &[usize]) {
         let mut least: BinaryHeap<_> =
             subscribers.iter().map(|member| Reverse((self.loads[*member], *member))).collect();
@@ -79,7 +83,8 @@ impl State {
         }
     }
 
-    /// Moves partitions of a topic until its subscribers are even, as far as this topic can make them; how many it moved.
+    /// Moves partitions of one topic to balance its subscribers as far as possible. Returns the
+    /// number of moves.
     fn level(&mut self, topic: usize, subscribers: &[usize]) -> usize {
         let loads = || subscribers.iter().map(|member| self.loads[*member]);
         let (min, max) = (loads().min().unwrap_or(0), loads().max().unwrap_or(0));
@@ -97,7 +102,7 @@ impl State {
             let (giver, taker) = (holding.member, least_loaded(&mut least, &self.loads));
             let Some(taker) = taker else { break };
             if giver_load != self.loads[giver] {
-                // It was given something meanwhile.
+                // The heap entry is stale: the member has received a partition since.
                 most.push((self.loads[giver], Reverse(at)));
                 continue;
             }
@@ -114,7 +119,7 @@ impl State {
         moved
     }
 
-    /// Who has which partitions of a topic.
+    /// The partitions of a topic, grouped by owner.
     fn holdings(&self, topic: usize) -> Vec<Holding> {
         let mut by_owner: Vec<(u32, usize)> = self.owners.0[topic]
             .iter()
@@ -136,7 +141,7 @@ struct Holding {
     partitions: Vec<usize>,
 }
 
-/// The member with the fewest partitions. Entries of the heap that are out of date are put right on the way.
+/// The member with the fewest partitions. Refreshes stale heap entries as it finds them.
 fn least_loaded(least: &mut BinaryHeap<Reverse<(usize, usize)>>, loads: &[usize]) -> Option<usize> {
     loop {
         let mut top = least.peek_mut()?;

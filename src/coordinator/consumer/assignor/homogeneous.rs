@@ -1,8 +1,9 @@
-//! Even and sticky, where all members subscribe to the same topics (Kafka's `UniformHomogeneousAssignmentBuilder`).
+//! The uniform assignor for members with identical subscriptions (Kafka's
+//! `UniformHomogeneousAssignmentBuilder`).
 //!
-//! Everyone gets the same number of partitions or one more. Members keep what they have up to that number; who has more than
-//! the lower number already is among those who get one more, so that no partition moves that need not. (Kafka gives it to
-//! whoever comes first in no particular order.)
+//! Every member gets the minimum quota or one partition more, and keeps its previous partitions up
+//! to its quota. The extra partitions go first to members that already exceed the minimum, so no
+//! partition moves unnecessarily. Kafka gives them out in arbitrary order.
 
 use super::{NOBODY, Owners, Problem, number};
 
@@ -26,7 +27,7 @@ pub(super) fn assign(problem: &Problem<'_>) -> Owners {
     owners
 }
 
-/// How many partitions each member is to have.
+/// The number of partitions that each member is to receive.
 fn quotas(loads: &[usize], partitions: usize) -> Vec<usize> {
     let (lower, mut extra) = (partitions / loads.len(), partitions % loads.len());
     let mut quotas = vec![lower; loads.len()];
@@ -42,7 +43,7 @@ fn quotas(loads: &[usize], partitions: usize) -> Vec<usize> {
     quotas
 }
 
-/// Takes what is over the quota, the last partitions first.
+/// Unassigns partitions beyond each member's quota, the highest first.
 fn release_surplus(owners: &mut Owners, loads: &mut [usize], quotas: &[usize]) {
     for owner in owners.0.iter_mut().rev().flat_map(|topic| topic.iter_mut().rev()) {
         let member = *owner as usize;

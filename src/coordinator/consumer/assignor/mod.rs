@@ -1,7 +1,8 @@
-//! Who should have which partition: pure functions from members, their topics and what they should have had so far.
+//! The server-side assignors: pure functions from members, subscriptions and the previous target
+//! assignment to a new one.
 //!
-//! Topics and members are known by their index here. Time is O(partitions + members · log members) for a group whose members
-//! all subscribe to the same, and O(subscriptions · log members + partitions) for one round of any other.
+//! Topics and members are identified by index. A homogeneous group takes O(partitions + members ·
+//! log members); a heterogeneous group takes O(subscriptions · log members + partitions) per round.
 
 mod heterogeneous;
 mod homogeneous;
@@ -10,55 +11,53 @@ mod range;
 use crate::coordinator::group_state::consumer::partitions::{Target, TopicIdPartition};
 use crate::types::TopicId;
 
-/// Nobody.
+/// The owner of an unassigned partition.
 const NOBODY: u32 = u32::MAX;
 
-/// What there is to be assigned, and to whom.
+/// The input of an assignor.
 #[derive(Debug)]
 pub(super) struct Problem<'a> {
-    /// Topics that exist, in the order of their ids.
+    /// The subscribed topics that exist, sorted by id.
     pub(super) topics: Vec<AssignedTopic>,
-    /// Members in the order of their ids.
+    /// The members, sorted by id.
     pub(super) members: Vec<Subscriber<'a>>,
     pub(super) subscriptions: Subscriptions,
 }
 
-/// A topic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AssignedTopic {
     pub(super) id: TopicId,
     pub(super) partitions: u32,
 }
 
-/// A member.
 #[derive(Debug)]
 pub(super) struct Subscriber<'a> {
-    /// Of a static member.
+    /// The instance id, if the member is static.
     pub(super) instance: Option<&'a str>,
-    /// What it should have had so far.
+    /// The member's previous target assignment.
     pub(super) target: &'a [TopicIdPartition],
 }
 
-/// Who subscribes to what.
+/// The topics that each member subscribes to.
 #[derive(Debug)]
 pub(super) enum Subscriptions {
-    /// Every member to every topic.
+    /// All members subscribe to all topics.
     Same,
-    /// The indices of each member's topics, in rising order.
+    /// The topic indices of each member, in ascending order.
     Each(Vec<Vec<usize>>),
 }
 
 /// The server-side assignors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
-    /// Even and sticky.
+    /// Balanced and sticky.
     Uniform,
-    /// Consecutive partitions of each topic, the same of topics that are alike.
+    /// Assigns contiguous ranges per topic, which co-partitions topics with equal partition counts.
     Range,
 }
 
 impl Assignor {
-    /// By its name in `group.consumer.assignors`.
+    /// Looks up an assignor by its name in `group.consumer.assignors`.
     pub(super) fn named(name: &str) -> Option<Self> {
         match name {
             "uniform" => Some(Self::Uniform),
@@ -68,7 +67,7 @@ impl Assignor {
     }
 }
 
-/// Solves it: the target of each member, in the order of members.
+/// Returns the target assignment of each member, in the order of `spec.members`.
 pub(super) fn assign(assignor: Assignor, problem: &Problem<'_>) -> Vec<Target> {
     let owners = match (assignor, &problem.subscriptions) {
         (Assignor::Range, _) => range::assign(problem),
@@ -78,7 +77,7 @@ pub(super) fn assign(assignor: Assignor, problem: &Problem<'_>) -> Vec<Target> {
     owners.into_targets(problem)
 }
 
-/// The owner of each partition of each topic.
+/// The owning member of each partition, indexed by topic and partition.
 #[derive(Debug)]
 struct Owners(Vec<Vec<u32>>);
 
@@ -87,7 +86,8 @@ impl Owners {
         Self(problem.topics.iter().map(|topic| vec![NOBODY; topic.partitions as usize]).collect())
     }
 
-    /// Everybody keeps what they have, as far as it exists and `may_have` allows it (member, topic).
+    /// Retains each previously assigned partition that still exists, if `may_have(member, topic)`
+    /// allows it.
     fn kept(problem: &Problem<'_>, may_have: impl Fn(usize, usize) -> bool) -> Self {
         let mut owners = Self::none(problem);
         for (member, subscriber) in problem.members.iter().enumerate() {
@@ -115,7 +115,7 @@ impl Owners {
         }
     }
 
-    /// How many partitions each member has.
+    /// The number of partitions assigned to each member.
     fn loads(&self, members: usize) -> Vec<usize> {
         let mut loads = vec![0; members];
         for owner in self.0.iter().flatten().filter(|owner| **owner != NOBODY) {
@@ -124,7 +124,7 @@ impl Owners {
         loads
     }
 
-    /// In the order of topics and partitions, which makes each target rise.
+    /// Iterates by topic and partition, so that each target assignment comes out sorted.
     fn into_targets(self, problem: &Problem<'_>) -> Vec<Target> {
         let mut targets: Vec<Target> =
             self.loads(problem.members.len()).into_iter().map(Target::with_capacity).collect();
@@ -139,7 +139,7 @@ impl Owners {
     }
 }
 
-/// Members of a group are far fewer than 2^32: a request that brings one has at least a few dozen bytes.
+/// A group has far fewer than 2^32 members, since each join request takes dozens of bytes.
 fn number(member: usize) -> u32 {
     u32::try_from(member).unwrap_or(NOBODY)
 }

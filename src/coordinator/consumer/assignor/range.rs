@@ -1,8 +1,9 @@
-//! Consecutive partitions of each topic (Kafka's `RangeAssignor`).
+//! The range assignor (Kafka's `RangeAssignor`).
 //!
-//! Members in order, static ones first by the name of their instance, take equal ranges of each topic that they subscribe to;
-//! the first ones take one more where it does not divide. Topics with the same number of partitions and the same subscribers
-//! are so divided in the same way, which joins of streams rely on. It is not sticky but for static members.
+//! Members are sorted, static members first by instance id. Each takes an equal, contiguous range
+//! of every topic that it subscribes to, and the first members take one extra partition if the
+//! count does not divide evenly. Topics with the same partition count and subscribers are therefore
+//! co-partitioned, which stream joins rely on. The assignment is sticky only for static members.
 
 use super::{Owners, Problem, Subscriptions, number};
 
@@ -30,7 +31,7 @@ pub(super) fn assign(problem: &Problem<'_>) -> Owners {
     owners
 }
 
-/// Members in the order in which they take their ranges.
+/// The order in which members receive their ranges.
 fn order(problem: &Problem<'_>) -> Vec<usize> {
     let mut order: Vec<usize> = (0..problem.members.len()).collect();
     order.sort_by_key(|member| {

@@ -1,4 +1,4 @@
-//! The assignors: documented results, and what must hold of any result.
+//! The assignors: documented examples, and properties of every assignment.
 
 use proptest::prelude::*;
 
@@ -12,7 +12,7 @@ fn topic_id(index: usize) -> TopicId {
     Uuid::from_bytes((index as u128 + 1).to_be_bytes())
 }
 
-/// Members with what they should have had so far.
+/// An assignor input, including each member's previous target assignment.
 #[derive(Debug)]
 struct Case {
     topics: Vec<u32>,
@@ -78,7 +78,7 @@ fn range_puts_static_members_first_in_the_order_of_their_instances() {
     let mut case = Case::new(&[3, 3], 3);
     case.instances = vec![None, Some("i2"), Some("i1")];
     assert_eq!(shown(&case.assign(Assignor::Range)), ["0:2 1:2", "0:1 1:1", "0:0 1:0"]);
-    // New ids, other order: the instances keep what they had.
+    // With new member ids in a different order, the instances keep their partitions.
     case.instances = vec![Some("i1"), None, Some("i2")];
     assert_eq!(shown(&case.assign(Assignor::Range)), ["0:0 1:0", "0:2 1:2", "0:1 1:1"]);
 }
@@ -120,7 +120,8 @@ fn uniform_leaves_the_odd_partition_where_it_is() {
 
 #[test]
 fn uneven_subscriptions_are_levelled_over_several_topics() {
-    // Kafka's example: with topics of 15 partitions, members 1 and 2 on the first, 2 and 3 on the second.
+    // Kafka's example: with topics of 15 partitions, members 1 and 2 on the first, 2 and 3 on the
+    // second.
     let mut case = Case::new(&[15, 15], 3);
     case.subscriptions = Subscriptions::Each(vec![vec![0], vec![0, 1], vec![1]]);
     let loads: Vec<_> = case.assign(Assignor::Uniform).iter().map(Vec::len).collect();
@@ -128,7 +129,7 @@ fn uneven_subscriptions_are_levelled_over_several_topics() {
     assert!(loads.iter().all(|load| (9..=11).contains(load)), "{loads:?}");
 }
 
-/// A problem whose members have had any partitions before, among them some that are gone or that others had as well.
+/// Random inputs. Previous assignments may include deleted partitions and may overlap.
 fn cases() -> impl Strategy<Value = Case> {
     let topics = prop::collection::vec(0_u32..12, 1..6);
     (topics, 1_usize..9).prop_flat_map(|(topics, members)| {
@@ -197,8 +198,8 @@ proptest! {
         let (min, max) = (loads.iter().min().expect("some"), loads.iter().max().expect("some"));
         prop_assert!(max - min <= 1, "{:?}", loads);
 
-        // What members could keep at best: everything that exists and nobody before them had, up to the lower number each,
-        // and one more for as many as there are partitions left over.
+        // The most that members could keep: their existing partitions that no earlier member had,
+        // up to the minimum quota, plus one for each partition left over.
         let mut taken = std::collections::HashSet::new();
         let mut had = Vec::new();
         for target in &case.before {

@@ -1,4 +1,4 @@
-//! What is not allowed is refused with Kafka's code, and leaves nothing behind.
+//! Invalid requests get Kafka's error code and change no state.
 
 use kafka_protocol::ResponseError as E;
 
@@ -88,7 +88,7 @@ fn partitions_that_do_not_exist_are_not_owned() {
     bench.beat(&mut a);
     a.owned = [(t, -1), (t, i32::MAX), (TopicId::ZERO, 0)].into_iter().collect();
     bench.beat(&mut a);
-    assert_eq!(a.epoch, 3, "it has let go of what it had to");
+    assert_eq!(a.epoch, 3, "the revocation counts as complete");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Who may commit and read offsets.
+//! Validation of offset commits and fetches in a consumer group.
 
 use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages::offset_commit_request::{
@@ -49,7 +49,8 @@ fn fetch(bench: &mut Bench, member: Option<&str>, epoch: i32) -> Option<E> {
     }
 }
 
-/// Two members in epoch 2; `a` has had partition 0 since epoch 1, `b` has had 1 since epoch 2.
+/// Two members in epoch 3. `a` has owned partition 0 since epoch 2, and `b` partition 1 since epoch
+/// 3.
 fn two() -> Bench {
     let mut bench = Bench::new();
     bench.stepper.topic("t", 2);
@@ -73,12 +74,16 @@ fn members_commit_in_their_epoch() {
 #[test]
 fn a_commit_of_an_older_epoch_counts_for_what_the_member_has_had_since() {
     let mut bench = two();
-    assert_eq!(commit(&mut bench, 9, "a", 2, 0), None, "its own since epoch 2");
+    assert_eq!(commit(&mut bench, 9, "a", 2, 0), None, "owned since epoch 2");
     assert_eq!(commit(&mut bench, 9, "a", 1, 0), Some(E::StaleMemberEpoch));
-    assert_eq!(commit(&mut bench, 9, "a", 2, 1), Some(E::StaleMemberEpoch), "given away");
+    assert_eq!(
+        commit(&mut bench, 9, "a", 2, 1),
+        Some(E::StaleMemberEpoch),
+        "reassigned to another member"
+    );
     assert_eq!(commit(&mut bench, 9, "b", 2, 1), Some(E::StaleMemberEpoch), "since epoch 3");
     bench.stepper.restart();
-    assert_eq!(commit(&mut bench, 9, "a", 2, 0), None, "it is in the log");
+    assert_eq!(commit(&mut bench, 9, "a", 2, 0), None, "assignment epochs are persisted");
     assert_eq!(commit(&mut bench, 9, "b", 2, 1), Some(E::StaleMemberEpoch));
 }
 
@@ -132,12 +137,16 @@ fn in_a_transaction_a_stale_epoch_is_an_illegal_generation_and_nobody_may_commit
         bench.stepper.turn(|_, turn| checked(turn)).err()
     };
     assert_eq!(check(&mut bench, "a", 3, 0), None);
-    assert_eq!(check(&mut bench, "a", 2, 0), None, "its own since epoch 2");
+    assert_eq!(check(&mut bench, "a", 2, 0), None, "owned since epoch 2");
     assert_eq!(check(&mut bench, "a", 1, 0), Some(E::IllegalGeneration));
-    assert_eq!(check(&mut bench, "a", 2, 1), Some(E::IllegalGeneration), "given away");
+    assert_eq!(
+        check(&mut bench, "a", 2, 1),
+        Some(E::IllegalGeneration),
+        "reassigned to another member"
+    );
     assert_eq!(check(&mut bench, "a", 4, 0), Some(E::IllegalGeneration));
     assert_eq!(check(&mut bench, "x", 3, 0), Some(E::UnknownMemberId));
-    assert_eq!(check(&mut bench, "", -1, 0), None, "who does not say that it is a member");
+    assert_eq!(check(&mut bench, "", -1, 0), None, "the request names no member");
     assert_eq!(check(&mut bench, "", -2, 0), Some(E::UnknownMemberId));
     assert_eq!(check(&mut bench, "x", -1, 0), Some(E::UnknownMemberId));
 }

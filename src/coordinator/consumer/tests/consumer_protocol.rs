@@ -1,4 +1,4 @@
-//! Bytes that Kafka 4.4's `ConsumerProtocol` writes, and what is none of them.
+//! The embedded consumer protocol, against bytes written by Kafka 4.4's `ConsumerProtocol`.
 
 use crate::coordinator::migration::consumer_protocol::{
     Malformed, Subscription, read_assignment, read_subscription, write_assignment,
@@ -59,11 +59,11 @@ fn assignments_are_read_and_written() {
 fn every_cut_and_every_wrong_count_is_malformed() {
     let whole = bytes(SUBSCRIPTION_3);
     for end in 0..whole.len() {
-        assert_eq!(read_subscription(&whole[..end]), Err(Malformed), "cut at {end}");
+        assert_eq!(read_subscription(&whole[..end]), Err(Malformed), "truncated at {end}");
     }
     let whole = bytes(ASSIGNMENT_3);
     for end in 0..whole.len() {
-        assert_eq!(read_assignment(&whole[..end]), Err(Malformed), "cut at {end}");
+        assert_eq!(read_assignment(&whole[..end]), Err(Malformed), "truncated at {end}");
     }
     for wrong in
         [&b"\x00\x00\x7f\xff\xff\xff"[..], b"\xff\xff\x00\x00\x00\x00", b"{\"not\": \"it\"}"]

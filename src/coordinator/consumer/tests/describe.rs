@@ -1,4 +1,4 @@
-//! What is told of a group.
+//! ConsumerGroupDescribe and ListGroups for consumer groups.
 
 use kafka_protocol::messages::consumer_group_describe_response::{Assignment, DescribedGroup};
 
@@ -48,7 +48,7 @@ fn a_group_is_described_with_what_members_have_and_should_have() {
     assert_eq!(shown(&second.assignment), []);
     assert_eq!(shown(&second.target_assignment), [("t".to_owned(), vec![1])]);
 
-    // The first has been told and has not let go yet.
+    // The first member has received its new assignment but has not confirmed the revocation.
     bench.send(a.delta());
     let group = describe(&mut bench);
     assert_eq!(shown(&group.members[0].assignment), [("t".to_owned(), vec![0, 1])]);

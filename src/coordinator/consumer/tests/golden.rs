@@ -1,5 +1,6 @@
-//! A group as Apache Kafka 4.4.0 wrote it: two librdkafka 2.16 consumers of topic `t1` with four partitions, the second with a
-//! pattern, until both have their half. Offset commits are left out.
+//! The records that Apache Kafka 4.4.0 wrote for a consumer group: two librdkafka 2.16 consumers of
+//! the four-partition topic `t1`, the second with a regular expression, until each owns two
+//! partitions. Offset commits are omitted.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -66,7 +67,7 @@ const KAFKAS: [(&str, &str); 15] = [
          00",
     ),
 ];
-/// How many of them the first join wrote.
+/// The number of records that the first join wrote.
 const OF_FIRST_JOIN: usize = 5;
 
 fn bytes(hex: &str) -> Vec<u8> {
@@ -122,7 +123,7 @@ fn a_group_of_kafka_goes_on_here_without_a_change() {
         let GroupReply::ConsumerHeartbeat(response) =
             bench.stepper.ask(GroupCommand::ConsumerHeartbeat(call))
         else {
-            panic!("another answer");
+            panic!("unexpected response type");
         };
         assert_eq!((response.error_code, response.member_epoch), (0, 3), "{id}");
         assert_eq!(response.assignment, None, "{id}");

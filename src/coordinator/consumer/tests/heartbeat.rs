@@ -1,4 +1,4 @@
-//! Members join, stay and leave.
+//! ConsumerGroupHeartbeat: joining, reconciling and leaving.
 
 use kafka_protocol::ResponseError;
 
@@ -82,12 +82,16 @@ fn a_second_member_waits_until_the_first_has_let_go() {
         ["member b", "group 3", "target a", "target b", "targets 3", "current b 3"]
     );
 
-    // The first is told, and stays in its epoch until it says that it has done so.
+    // The first member must revoke, and stays in its epoch until it confirms.
     let response = bench.send(a.delta());
     assert_eq!(response.member_epoch, 2);
     assert_eq!(assigned(&response).map(|assigned| assigned.len()), Some(2));
     let response = bench.send(a.owning());
-    assert_eq!((response.member_epoch, response.assignment), (2, None), "it owns them still");
+    assert_eq!(
+        (response.member_epoch, response.assignment),
+        (2, None),
+        "it still owns the partitions"
+    );
     bench.beat(&mut b);
     assert_eq!((b.epoch, b.partitions()), (3, vec![]));
 
@@ -112,13 +116,17 @@ fn a_member_whose_answer_was_lost_may_come_with_the_epoch_before() {
 
     assert_eq!(bench.send(before.owning()).member_epoch, 3);
     let fenced = Some(ResponseError::FencedMemberEpoch);
-    assert_eq!(bench.error(before.delta()), fenced, "it does not say what it owns");
+    assert_eq!(bench.error(before.delta()), fenced, "the request omits the owned partitions");
     let mut greedy = before.clone();
     greedy.owned.insert((a.owned.first().expect("some").0, 3));
-    assert_eq!(bench.error(greedy.owning()), fenced, "it owns what it should not");
+    assert_eq!(
+        bench.error(greedy.owning()),
+        fenced,
+        "it owns a partition that is not assigned to it"
+    );
     let older = Consumer { epoch: 7, ..a.clone() };
     assert_eq!(bench.error(older.owning()), fenced, "no such epoch yet");
-    assert_eq!(bench.send(a.owning()).member_epoch, 3, "who is in its epoch goes on");
+    assert_eq!(bench.send(a.owning()).member_epoch, 3, "the current epoch is still accepted");
 }
 
 #[test]
@@ -165,7 +173,7 @@ fn the_last_member_that_leaves_leaves_an_empty_group() {
     );
     assert_eq!(bench.group().state(), "Empty");
 
-    // Whoever comes next does not wait for the interval between assignments.
+    // The next member does not wait for the assignment interval.
     bench.join(&mut a);
     assert_eq!((a.epoch, a.partitions()), (4, vec![0]));
 }
@@ -220,10 +228,10 @@ fn members_vote_for_the_assignor() {
     bench.join(&mut a);
     bench.join(&mut b);
     bench.settle(&mut [&mut a, &mut b]);
-    assert_eq!(a.partitions(), [0, 1, 0, 1], "range: the same of both topics");
+    assert_eq!(a.partitions(), [0, 1, 0, 1], "range co-partitions the two topics");
     assert_eq!(b.partitions(), [2, 2]);
 
-    // One goes over to the other, which is the default: still the more common of the two by order.
+    // One member switches to `uniform`. The tie goes to the assignor that is configured first.
     let mark = bench.mark();
     let uniform = Consumer { assignor: Some("uniform"), ..a.clone() };
     let response = bench.send(uniform.full());
@@ -241,7 +249,7 @@ fn topics_that_a_member_no_longer_names_are_taken_from_it_at_once() {
     let mut a = Consumer::new("a", &["t", "u"]);
     bench.join(&mut a);
     assert_eq!(a.owned.len(), 4);
-    // Within the interval between assignments: the target is still the old one.
+    // The assignment interval has not passed, so the target is still the old one.
     a.topics = Some(vec!["t"]);
     let response = bench.send(a.full());
     assert_eq!(assigned(&response), Some((0..2).map(|at| (t, at)).collect()));
@@ -288,7 +296,7 @@ fn a_group_has_times_of_its_own_within_the_brokers_bounds() {
     bench.stepper.advance_ms(59_999);
     assert!(bench.is_member("a"));
     bench.stepper.advance_ms(1);
-    assert!(!bench.is_member("a"), "the broker's largest is 60 seconds");
+    assert!(!bench.is_member("a"), "clamped to the broker's maximum of 60 s");
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn a_thousand_members_join_and_settle() {
         bench.beat(member);
     }
     assert_eq!(bench.mark(), mark);
-    // One leaves: its partitions go to others, nobody else loses any.
+    // When one member leaves, its partitions are reassigned and no other partition moves.
     let gone = members.remove(500);
     bench.send(Consumer { epoch: -1, ..gone }.delta());
     bench.stepper.advance_ms(5_000);

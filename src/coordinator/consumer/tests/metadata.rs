@@ -1,4 +1,4 @@
-//! Topics come, grow and go.
+//! Consumer groups while topics are created, expanded and deleted.
 
 use super::*;
 
@@ -36,7 +36,7 @@ fn a_topic_that_is_deleted_is_taken_away() {
     bench.stepper.delete_topic("u");
     bench.settle(&mut [&mut a]);
     assert_eq!((a.epoch, a.owned.clone()), (3, [(t, 0)].into_iter().collect()));
-    // Under the same name, another topic.
+    // Recreate the topic under the same name.
     let u = bench.stepper.topic("u", 1);
     bench.settle(&mut [&mut a]);
     assert_eq!((a.epoch, a.owned.clone()), (4, [(t, 0), (u, 0)].into_iter().collect()));

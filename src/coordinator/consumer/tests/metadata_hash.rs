@@ -1,4 +1,5 @@
-//! Values computed with hash4j 0.22, which Kafka 4.4 uses, fed as `Utils.computeTopicHash` feeds it.
+//! Expected values were computed with hash4j 0.22, which Kafka 4.4 uses, from the same input as
+//! `Utils.computeTopicHash`.
 
 use std::sync::Arc;
 

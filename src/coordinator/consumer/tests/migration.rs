@@ -1,4 +1,4 @@
-//! Classic members in groups of the new protocol, and groups that change their protocol.
+//! Classic members in consumer groups, and online upgrade and downgrade.
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError as E;
@@ -18,7 +18,7 @@ use crate::coordinator::migration::consumer_protocol::{
 
 const CLASSIC_SESSION_MS: i32 = 10_000;
 
-/// A consumer of the classic protocol, cooperative: it keeps what it has while it joins.
+/// A cooperative classic consumer, which keeps its partitions while it rejoins.
 #[derive(Clone, Debug)]
 struct Classic {
     id: String,
@@ -40,7 +40,7 @@ impl Classic {
     fn subscription(&self) -> Bytes {
         let owned = [("t".to_owned(), self.owned.clone())];
         let owned = if self.owned.is_empty() { &[][..] } else { &owned[..] };
-        // An assignment is laid out like the end of a subscription, but for its version and its end.
+        // The owned partitions have the layout of an assignment without its version and user data.
         let tail = write_assignment(b"\x00\x01", owned);
         let mut bytes = b"\x00\x01\x00\x00\x00\x01\x00\x01t\xff\xff\xff\xff".to_vec();
         bytes.extend_from_slice(&tail[2..tail.len() - 4]);
@@ -120,7 +120,7 @@ impl Bench {
         }
     }
 
-    /// Join and sync of a member in a group of the new protocol.
+    /// Sends JoinGroup and SyncGroup for a classic member of a consumer group.
     fn rejoin(&mut self, member: &mut Classic) {
         let mut response = joined(self.stepper.ask(member.join()));
         if response.error_code == E::MemberIdRequired.code() {
@@ -135,7 +135,7 @@ impl Bench {
         member.owned = given(&synced);
     }
 
-    /// Heartbeats, and a join whenever one says so.
+    /// Sends a heartbeat, and rejoins on `REBALANCE_IN_PROGRESS`.
     fn follow(&mut self, member: &mut Classic) {
         match self.heartbeat(member) {
             None => {}
@@ -144,7 +144,7 @@ impl Bench {
         }
     }
 
-    /// A classic group of one member that has all partitions.
+    /// Creates a classic group with one member that owns all partitions.
     fn classic_group(&mut self) -> Classic {
         let mut member = Classic::new();
         let response = joined(self.stepper.ask(member.join()));
@@ -194,9 +194,10 @@ fn a_group_is_rolled_over_to_the_new_protocol_and_back() {
             "current n 2".to_owned(),
         ]
     );
-    assert_eq!(new.owned.len(), 0, "the old member has everything still");
+    assert_eq!(new.owned.len(), 0, "the classic member still owns all partitions");
 
-    // The old member is told to join, lets go, joins again, and the new one gets its part.
+    // The classic member rejoins, revokes and rejoins again; then the new member gets its
+    // partitions.
     assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress));
     bench.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.clone()), (1, vec![0, 1]));
@@ -209,7 +210,7 @@ fn a_group_is_rolled_over_to_the_new_protocol_and_back() {
     assert_eq!(bench.heartbeat(&old), None);
     bench.settle(&mut [&mut new]);
 
-    // The new one leaves: a classic group again, which rebalances.
+    // The new member leaves, so the group is downgraded and rebalances.
     let mark = bench.mark();
     bench.send(Consumer { epoch: -1, ..new.clone() }.delta());
     assert_eq!(
@@ -270,7 +271,7 @@ fn classic_members_join_a_group_of_the_new_protocol_unless_that_is_disabled() {
     bench.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.len()), (3, 0));
     bench.settle(&mut [&mut new]);
-    assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress), "its part is free now");
+    assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress), "its partitions were released");
     bench.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.len(), new.owned.len()), (3, 2, 2));
 
@@ -304,7 +305,7 @@ fn requests_of_the_classic_protocol_are_checked() {
     let mut old = Classic::new();
     bench.rejoin(&mut old);
     let of_new = Classic { id: "n".to_owned(), generation: 2, ..Classic::new() };
-    assert_eq!(bench.heartbeat(&of_new), Some(E::UnknownMemberId), "it does not speak classic");
+    assert_eq!(bench.heartbeat(&of_new), Some(E::UnknownMemberId), "not a classic member");
     assert_eq!(bench.ask_sync(of_new.sync()).error_code, E::UnknownMemberId.code());
     let stranger = Classic { id: "x".to_owned(), ..old.clone() };
     assert_eq!(bench.heartbeat(&stranger), Some(E::UnknownMemberId));
@@ -340,7 +341,7 @@ fn a_classic_member_that_is_not_heard_of_is_removed() {
     bench.stepper.advance_ms(9_999);
     assert!(bench.is_member(&old.id));
     bench.stepper.advance_ms(1);
-    assert!(!bench.is_member(&old.id), "its own session time-out");
+    assert!(!bench.is_member(&old.id), "the session timeout of its JoinGroup applies");
 }
 
 #[test]
@@ -350,7 +351,7 @@ fn a_classic_member_that_does_not_do_what_it_is_told_is_removed() {
     bench.join(&mut new);
     bench.rejoin(&mut old);
     bench.settle(&mut [&mut new]);
-    // It joined and does not ask for what it was given.
+    // The member joins but never sends SyncGroup.
     joined(bench.stepper.ask(old.join()));
     let beats = |bench: &mut Bench, old: &Classic, new: &mut Consumer, count: usize| {
         for _ in 0..count {
@@ -364,7 +365,7 @@ fn a_classic_member_that_does_not_do_what_it_is_told_is_removed() {
     beats(&mut bench, &old, &mut new, 1);
     assert!(!bench.is_member(&old.id), "no SyncGroup");
 
-    // It is told to join and does not.
+    // The member gets `REBALANCE_IN_PROGRESS` but never rejoins.
     let mut old = Classic::new();
     bench.rejoin(&mut old);
     bench.settle(&mut [&mut new]);
@@ -402,7 +403,7 @@ fn a_static_member_goes_over_and_comes_back_with_what_it_had() {
     back.generation = response.generation_id;
     assert!(
         matches!(bench.stepper.hard.groups.get(GROUP), Some(HardGroup::Classic(_))),
-        "nobody is left that speaks the new protocol"
+        "no member of the consumer protocol is left"
     );
     let synced = bench.ask_sync(back.sync());
     assert_eq!((synced.error_code, given(&synced)), (0, vec![0, 1, 2, 3]));
@@ -440,5 +441,5 @@ fn groups_that_are_not_consumers_or_have_data_of_their_own_stay_classic() {
     assert_eq!(bench.error(new.full()), Some(E::GroupIdNotFound));
     assert_eq!(bench.error(Consumer { epoch: 1, ..new }.delta()), Some(E::UnknownMemberId));
     assert_eq!(bench.mark(), mark);
-    assert_eq!(bench.heartbeat(&member), None, "it goes on as before");
+    assert_eq!(bench.heartbeat(&member), None, "the classic group is unaffected");
 }

@@ -1,4 +1,4 @@
-//! Groups of the new protocol, stepped through with a manual clock. Expected values are Kafka 4.4's.
+//! Tests of the consumer protocol on a manual clock. Expected values are those of Kafka 4.4.
 
 mod assignor;
 mod bad_input;
@@ -43,12 +43,12 @@ const SESSION_MS: u64 = 45_000;
 /// Newest version of ConsumerGroupHeartbeat.
 const HEARTBEAT: i16 = 1;
 
-/// A shard with one group in the middle of the test.
+/// A shard with one group under test.
 struct Bench {
     stepper: Stepper,
 }
 
-/// A member as its client knows it. It lets go at once of what it is told to.
+/// The client-side state of a member. It revokes partitions immediately.
 #[derive(Clone, Debug)]
 struct Consumer {
     id: String,
@@ -81,7 +81,7 @@ impl Consumer {
         Self { instance: Some(instance), ..Self::new(id, topics) }
     }
 
-    /// Everything, as when it joins.
+    /// A full heartbeat, as sent when joining.
     fn full(&self) -> ConsumerGroupHeartbeatRequest {
         let names =
             self.topics.as_ref().map(|topics| topics.iter().map(|name| topic(name)).collect());
@@ -93,7 +93,7 @@ impl Consumer {
             .with_topic_partitions(Some(self.reported()))
     }
 
-    /// As little as it can say.
+    /// A minimal heartbeat.
     fn delta(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(text(GROUP).into())
@@ -104,7 +104,7 @@ impl Consumer {
             .with_topic_partitions(None)
     }
 
-    /// With what it owns.
+    /// A heartbeat that reports the owned partitions.
     fn owning(&self) -> ConsumerGroupHeartbeatRequest {
         self.delta().with_topic_partitions(Some(self.reported()))
     }
@@ -120,7 +120,7 @@ impl Consumer {
         topics.into_iter().map(of_topic).collect()
     }
 
-    /// Takes over what it is told.
+    /// Applies the epoch and assignment of a response.
     fn hear(&mut self, response: &ConsumerGroupHeartbeatResponse) {
         assert_eq!(response.error_code, 0, "{}: {:?}", self.id, response.error_message);
         self.epoch = response.member_epoch;
@@ -129,13 +129,13 @@ impl Consumer {
         }
     }
 
-    /// Its partitions of all topics, in order of topics.
+    /// The owned partition indexes, ordered by topic.
     fn partitions(&self) -> Vec<i32> {
         self.owned.iter().map(|at| at.1).collect()
     }
 }
 
-/// What the answer assigns, if it does.
+/// The assignment in a response, if it has one.
 fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<BTreeSet<(TopicId, i32)>> {
     let assignment = response.assignment.as_ref()?;
     let topics = assignment.topic_partitions.iter();
@@ -147,7 +147,7 @@ fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<BTreeSet<(Topic
 }
 
 impl Bench {
-    /// Every change of the group is assigned at once.
+    /// A shard without an assignment interval, so every change is assigned immediately.
     fn new() -> Self {
         Self::with(settings())
     }
@@ -183,13 +183,13 @@ impl Bench {
         consumer.hear(&response);
     }
 
-    /// One heartbeat that says what it owns.
+    /// Sends one heartbeat with the owned partitions and applies the response.
     fn beat(&mut self, consumer: &mut Consumer) {
         let response = self.send(consumer.owning());
         consumer.hear(&response);
     }
 
-    /// Heartbeats of all until nothing changes any more.
+    /// Sends heartbeats for all consumers until no more records are written.
     fn settle(&mut self, consumers: &mut [&mut Consumer]) {
         for _ in 0..10 {
             let written = self.stepper.log.len();
@@ -200,10 +200,10 @@ impl Bench {
                 return;
             }
         }
-        panic!("the group does not settle");
+        panic!("the group did not converge");
     }
 
-    /// What was written since the log was that long.
+    /// The records written since the log had `length` entries.
     fn written_since(&self, length: usize) -> Vec<GroupRecord> {
         let written = self.stepper.log.records();
         let decoded = written[length..]
@@ -212,7 +212,7 @@ impl Bench {
         decoded.map(|record| record.expect("a known type")).collect()
     }
 
-    /// The same in words: `member a`, `-target a` for a tombstone.
+    /// Like `written_since`, as text: `member a`, or `-target a` for a tombstone.
     fn written(&self, length: usize) -> Vec<String> {
         self.written_since(length).iter().map(show).collect()
     }

@@ -1,4 +1,4 @@
-//! What patterns match, as RE2/J would.
+//! Regular expressions match topic names as in RE2/J.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ fn what_is_no_pattern_or_too_large_is_refused() {
     {
         assert!(Pattern::of_any_names(pattern).is_err(), "{pattern}");
     }
-    // Valid only together with what the pattern is wrapped in.
+    // This would become valid if the pattern were wrapped in a group.
     assert!(Pattern::of_any_names("a)|(?:b").is_err());
 }
 
@@ -59,5 +59,5 @@ fn names_of_any_letters_are_matched_letter_by_letter() {
     assert_eq!(matches(r"\Qa.b\E", "a.b"), Some(true));
     assert_eq!(matches("(", "app-1"), None);
     assert_eq!(matches(")(", "app-1"), None);
-    assert_eq!(matches(r"\w{1000}{1000}", "app-1"), None, "what takes too much memory");
+    assert_eq!(matches(r"\w{1000}{1000}", "app-1"), None, "the program is too large");
 }

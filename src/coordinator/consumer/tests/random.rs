@@ -1,8 +1,10 @@
-//! Members that come, go, crash, stall, lose answers and change their minds, while topics change and the coordinator restarts.
+//! A property test in which members join, leave, crash, stall, lose responses and change
+//! subscriptions, while topics change and the coordinator restarts.
 //!
-//! Each simulated consumer follows the client's side of the protocol: one heartbeat at a time, everything said again after an
-//! answer was lost. Whatever happens, no partition is in the hands of two members of the group. Once nothing happens any
-//! more, the group settles in a bounded number of heartbeats, every partition has its owner, and the load is even.
+//! Each simulated consumer follows the client side of the protocol: one heartbeat at a time, and a
+//! full heartbeat after a lost response. No partition is ever owned by two members. Once the faults
+//! stop, the group converges within a bounded number of heartbeats, every partition has an owner,
+//! and the load is balanced.
 
 use proptest::prelude::*;
 
@@ -10,7 +12,7 @@ use super::*;
 
 const CLIENTS: usize = 6;
 const TOPICS: [&str; 3] = ["t0", "t1", "t2"];
-/// What members may subscribe to: names or a pattern.
+/// The possible subscriptions: topic names and a regular expression.
 const SUBSCRIPTIONS: [(&[&str], Option<&str>); 5] = [
     (&["t0", "t1", "t2"], None),
     (&["t0"], None),
@@ -18,32 +20,32 @@ const SUBSCRIPTIONS: [(&[&str], Option<&str>); 5] = [
     (&[], Some("t.*")),
     (&["t0"], Some("t[12]")),
 ];
-/// Rounds of heartbeats, 5 seconds each: a session that ends, and then a target, letting go, and taking.
+/// Heartbeat rounds of 5 s: enough for a session timeout, then a new target, revocation and
+/// assignment.
 const CALM_ROUNDS_MAX: usize = 10 + 6;
 
-/// A consumer as the coordinator cannot see it.
+/// The client-side state of a consumer.
 #[derive(Debug)]
 struct Simulated {
     consumer: Consumer,
-    /// Is running.
     is_up: bool,
-    /// What it has been told to hold; it may own more until it has let go.
+    /// The last assignment received. The client may own more until it has revoked.
     told: BTreeSet<(TopicId, i32)>,
-    /// An answer was lost: it says everything with the next heartbeat.
+    /// A response was lost, so the next heartbeat must be a full one.
     must_say_all: bool,
-    /// Ids that it has had.
+    /// The number of times that the client was started.
     lives: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// A heartbeat; what it has to let go of, it has or has not.
+    /// A heartbeat, sent before or after revoking partitions.
     Beat(usize, LetsGo),
-    /// A heartbeat whose answer is lost.
+    /// A heartbeat whose response is lost.
     BeatUnheard(usize),
     Start(usize),
     Leave(usize),
-    /// Leaves for a while, if it is a static member.
+    /// Leaves temporarily if the member is static, and crashes otherwise.
     Pause(usize),
     Crash(usize),
     Subscribe(usize, usize),
@@ -51,7 +53,7 @@ enum Event {
     Delete(usize),
     Pass(u16),
     Restart,
-    /// The log is cleaned, then read by another process.
+    /// Compacts the log and restarts the coordinator.
     CleanAndRestart,
 }
 
@@ -163,7 +165,7 @@ impl World {
         }
     }
 
-    /// Each start has a new id, as with a new process.
+    /// Each start uses a new member id, like a new process.
     fn start(&mut self, at: usize) {
         let client = &mut self.clients[at];
         if !client.is_up {
@@ -212,7 +214,7 @@ impl World {
             Some(ResponseError::FencedMemberEpoch | ResponseError::UnknownMemberId) => {
                 self.begin(at)
             }
-            // The group is gone, or the instance still counts as running: it tries again.
+            // The group does not exist, or the instance id is still in use: retry the join.
             Some(
                 ResponseError::GroupIdNotFound
                 | ResponseError::UnreleasedInstanceId
@@ -222,7 +224,7 @@ impl World {
         }
     }
 
-    /// What it is given it takes at once; what it is to let go of, it does sooner or later.
+    /// Takes new partitions immediately. Revocation happens before a later heartbeat.
     fn hear(&mut self, at: usize, response: &ConsumerGroupHeartbeatResponse) {
         let client = &mut self.clients[at];
         client.must_say_all = false;
@@ -233,7 +235,7 @@ impl World {
         }
     }
 
-    /// No partition is in the hands of two members.
+    /// Asserts that no partition is owned by two members.
     fn check(&self) {
         let mut owners = std::collections::BTreeMap::new();
         for client in &self.clients {
@@ -247,7 +249,7 @@ impl World {
         }
     }
 
-    /// Nothing happens any more but time and heartbeats.
+    /// Runs heartbeats without faults, and asserts that the group converges.
     fn calm_down(&mut self) {
         for _ in 0..CALM_ROUNDS_MAX {
             self.bench.stepper.advance_ms(5_000);

@@ -1,4 +1,4 @@
-//! Each step of a member towards its target (the cases of Kafka's `CurrentAssignmentBuilder`).
+//! The reconciliation steps of a member (the cases of Kafka's `CurrentAssignmentBuilder`).
 
 use crate::coordinator::consumer::current_assignment::{Surroundings, step};
 use crate::coordinator::group_state::consumer::member::{Current, Member, MemberState};
@@ -12,14 +12,14 @@ const OTHER: TopicId = Uuid::from_bytes([2; 16]);
 
 use MemberState::{Stable, Unknown, UnreleasedPartitions, UnrevokedPartitions};
 
-/// A member in epoch 10 on its way to epoch 11, with numbers for the partitions of one topic.
+/// A member in epoch 10 with a target of epoch 11. Numbers are partitions of one topic.
 #[derive(Clone)]
 struct Case {
     state: MemberState,
     assigned: Vec<i32>,
     pending: Vec<i32>,
     target: Vec<i32>,
-    /// What other members hold.
+    /// Partitions owned by other members.
     held: Vec<i32>,
     owned: Option<Vec<i32>>,
     target_epoch: i32,
@@ -124,13 +124,13 @@ fn a_member_that_must_let_go_stays_until_it_has() {
     for owned in [None, Some(vec![1, 2, 3]), Some(vec![1])] {
         let case = Case { owned: owned.clone(), ..waiting.clone() };
         assert_eq!(case.shown(), (UnrevokedPartitions, 10, vec![2, 3], vec![1]), "{owned:?}");
-        assert_eq!(case.step().previous_epoch, 9, "as it was");
+        assert_eq!(case.step().previous_epoch, 9, "the member is unchanged");
     }
     let done = Case { owned: Some(vec![2, 3]), ..waiting.clone() };
     assert_eq!(done.shown(), (Stable, 11, vec![2, 3, 4], vec![]));
     let another_target = Case { target: vec![3], owned: Some(vec![2, 3]), ..waiting.clone() };
     assert_eq!(another_target.shown(), (UnrevokedPartitions, 10, vec![3], vec![2]));
-    // What it was to let go of is its own again.
+    // The partition pending revocation is assigned to the member again.
     let back = Case { target: vec![1, 2, 3], owned: Some(vec![2, 3]), ..waiting.clone() };
     assert_eq!(back.shown(), (Stable, 11, vec![1, 2, 3], vec![]));
 }
@@ -156,7 +156,11 @@ fn a_member_that_waits_for_others_takes_what_becomes_free() {
 #[test]
 fn topics_that_are_no_longer_subscribed_to_are_let_go_of_in_any_state() {
     let elsewhere = Case { subscribed: vec![OTHER], target_epoch: 10, ..Case::default() };
-    assert_eq!(elsewhere.shown(), (Stable, 10, vec![1, 2, 3], vec![]), "not asked to look");
+    assert_eq!(
+        elsewhere.shown(),
+        (Stable, 10, vec![1, 2, 3], vec![]),
+        "the subscription did not change"
+    );
     let asked = Case { subscription_changed: true, ..elsewhere.clone() };
     assert_eq!(asked.shown(), (UnrevokedPartitions, 10, vec![], vec![1, 2, 3]));
     let gone = Case { owned: Some(vec![]), ..asked.clone() };

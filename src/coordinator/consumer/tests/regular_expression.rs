@@ -1,4 +1,4 @@
-//! Members that subscribe to a pattern.
+//! Subscriptions by regular expression.
 
 use super::*;
 
@@ -41,7 +41,7 @@ fn new_topics_are_matched_ten_seconds_after_the_last_time_at_the_earliest() {
     let mark = bench.mark();
     bench.stepper.advance_ms(20_000);
     bench.beat(&mut a);
-    assert_eq!(bench.mark(), mark, "nothing is new");
+    assert_eq!(bench.mark(), mark, "no topic has changed");
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn an_instance_that_does_not_come_back_in_time_is_removed() {
     leave_for_a_while(&mut bench, &a);
     bench.stepper.advance_ms(SESSION_MS - 1);
     bench.beat(&mut b);
-    assert_eq!(b.owned.len(), 1, "its partitions wait for it");
+    assert_eq!(b.owned.len(), 1, "its partitions are reserved for it");
     bench.stepper.advance_ms(1);
     bench.beat(&mut b);
     assert_eq!(b.owned.len(), 2);
@@ -134,7 +134,7 @@ fn what_it_had_to_let_go_of_is_free_when_it_leaves_for_a_while() {
     leave_for_a_while(&mut bench, &a);
     bench.beat(&mut b);
     assert_eq!(b.owned.len(), 1);
-    // Not its rebalance time-out, its session ends it.
+    // The member is removed by its session timeout, not its rebalance timeout.
     bench.stepper.restart();
     bench.beat(&mut b);
     bench.stepper.advance_ms(SESSION_MS - 1);

@@ -1,4 +1,4 @@
-//! Time-outs, and what survives a restart.
+//! Session and rebalance timeouts, and the state of a consumer group after a restart.
 
 use super::*;
 
@@ -71,7 +71,7 @@ fn a_group_goes_on_after_a_restart() {
     let mark = bench.mark();
     bench.stepper.restart();
     bench.settle(&mut [&mut a, &mut b]);
-    assert_eq!(bench.mark(), mark, "what it finds is what it wrote");
+    assert_eq!(bench.mark(), mark, "a restart writes no record");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn after_a_restart_members_have_their_time_again() {
     bench.send(b.delta());
     assert!(bench.is_member("a") && bench.is_member("b"), "session");
     bench.stepper.advance_ms(20_000);
-    assert!(!bench.is_member("a"), "it had to let go, a minute ago");
+    assert!(!bench.is_member("a"), "the rebalance timeout has expired");
     assert!(bench.is_member("b"));
 }
 

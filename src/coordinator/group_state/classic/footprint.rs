@@ -1,6 +1,7 @@
-//! About how much memory groups take, and which requests would make it more.
+//! Estimates the memory used by classic groups, and determines which requests would increase it.
 //!
-//! Numbers are what an allocator was asked for, names and timers included; `tests/coordinator_memory.rs` holds them to it.
+//! The constants are measured allocation sizes, including ids and timers. The coordinator memory
+//! test checks them against the allocator.
 
 use std::mem::size_of;
 
@@ -12,27 +13,28 @@ use super::member::{Member, Protocols};
 use crate::coordinator::MemberId;
 use crate::coordinator::records::{ClassicGroupMember, ClassicGroupValue};
 
-/// A group as it lives, without members.
+/// The soft state of a group without members.
 pub(crate) const GROUP_BYTES: usize = 2_300;
-/// Somebody who was given an id and has not come back with it, with a timer.
+/// A pending member and its timer.
 const PENDING_BYTES: usize = 250;
-/// A member as it lives, with a timer.
+/// The soft state of a member and its timer.
 const MEMBER_BYTES: usize = 640;
-/// A protocol of a member.
+/// One supported protocol of a member.
 const PROTOCOL_BYTES: usize = size_of::<(&str, Bytes)>() + 16;
 /// The record of a group without members.
 const RECORD_BYTES: usize = 200;
-/// A member in the record.
+/// One member in the group's record.
 const RECORDED_MEMBER_BYTES: usize = size_of::<ClassicGroupMember>() + 60;
 
-/// What requests of known members may add while nothing may grow: they rarely say exactly the same twice.
+/// How much a request of a known member may add while growth is disallowed, because subscriptions
+/// vary slightly between requests.
 const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 pub(crate) fn pending_bytes(id: &MemberId) -> usize {
     PENDING_BYTES + id.as_str().len()
 }
 
-/// Without its assignment.
+/// Excludes the member's assignment.
 pub(crate) fn member_bytes(id: &MemberId, member: &Member) -> usize {
     MEMBER_BYTES + id.as_str().len() + protocols_bytes(&member.protocols)
 }
@@ -41,8 +43,8 @@ pub(crate) fn protocols_bytes(protocols: &Protocols) -> usize {
     protocols.iter().map(|(name, said)| PROTOCOL_BYTES + name.len() + said.len()).sum()
 }
 
-/// The record of a group. Subscriptions and assignments are those of the living group, but for what has changed since the
-/// last generation, which is not counted.
+/// The memory used by a group's record. Subscriptions and assignments share their buffers with the
+/// soft state and are not counted, even if they have changed since the last generation.
 pub(crate) fn record_bytes(value: &ClassicGroupValue) -> usize {
     let member = |member: &ClassicGroupMember| {
         RECORDED_MEMBER_BYTES + member.client_id.len() + member.client_host.len()
@@ -50,7 +52,8 @@ pub(crate) fn record_bytes(value: &ClassicGroupValue) -> usize {
     RECORD_BYTES + value.members.iter().map(member).sum::<usize>()
 }
 
-/// A group or a member that is not known, or one that says much more than before.
+/// True for a new group or member, or for a known member whose subscription is much larger than
+/// before.
 pub(crate) fn join_grows(group: Option<&ClassicGroup>, request: &JoinGroupRequest) -> bool {
     let said =
         request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
@@ -65,7 +68,7 @@ pub(crate) fn join_grows(group: Option<&ClassicGroup>, request: &JoinGroupReques
     })
 }
 
-/// An assignment that is much larger than all that is known of the group.
+/// True if the assignments are much larger than the group's whole current footprint.
 pub(crate) fn sync_grows(group: Option<&ClassicGroup>, request: &SyncGroupRequest) -> bool {
     let said = request.assignments.iter().map(|part| part.assignment.len());
     group.is_some_and(|group| said.sum::<usize>() > group.footprint_bytes() + GROWTH_BYTES_MAX)

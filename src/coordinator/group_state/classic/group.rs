@@ -1,6 +1,8 @@
-//! A group of the classic protocol as it lives (Kafka's `ClassicGroup`): who is in it, and what all of them can speak.
+//! The soft state of a classic group (Kafka's `ClassicGroup`): its members and the protocols that
+//! they support.
 //!
-//! Only bookkeeping is here: each function leaves the counts right and knows neither clock nor callers.
+//! This module only does bookkeeping. Every method keeps the counters consistent; none sets a timer
+//! or sends a response.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,53 +18,54 @@ use crate::coordinator::footprint::FootprintPart;
 use crate::coordinator::{Footprint, GroupId, InstanceId, MemberId};
 use crate::types::{Timestamp, TopicName};
 
-/// `protocol.type` of consumers.
+/// The `protocol.type` of consumers.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// A group as it lives.
+/// The soft state of a classic group.
 #[derive(Debug)]
 pub struct ClassicGroup {
     pub(crate) id: GroupId,
     pub(crate) state: State,
-    /// When it came into this state, wall clock; −1 where a record does not say.
+    /// The wall-clock time of the last state transition; -1 if the record did not include it.
     pub(crate) state_since: Timestamp,
     pub(crate) generation: i32,
-    /// Of all members; stays when the last one has left.
+    /// The protocol type of all members. It is retained after the last member has left.
     pub(crate) protocol_type: Option<Arc<str>>,
-    /// What this generation speaks.
+    /// The protocol selected for this generation.
     pub(crate) protocol: Option<Arc<str>>,
     pub(crate) leader: Option<MemberId>,
-    /// Who was asked by the answer to its JoinGroup to send a SyncGroup and has not.
+    /// Members of this generation that have not sent SyncGroup yet.
     pub(crate) unsynced: BTreeSet<MemberId>,
-    /// Who was given an id and has not come back with it.
+    /// Members that received a member id and have not joined with it yet.
     pub(crate) pending: PendingMembers,
-    /// The wait for more members before the first rebalance, while it lasts.
+    /// The initial rebalance delay, while it is running.
     pub(crate) first_wait: Option<FirstWait>,
-    /// What members subscribe to; `None` if their subscriptions cannot be read.
+    /// The subscribed topics, or `None` if the subscriptions cannot be parsed.
     pub(crate) topics: Option<BTreeSet<Box<str>>>,
     members: BTreeMap<MemberId, Member>,
     static_members: HashMap<InstanceId, MemberId>,
-    /// How many members wait for an answer to JoinGroup.
+    /// The number of members that await a JoinGroup response.
     joining: usize,
-    /// How many members speak a protocol.
+    /// The number of members that support each protocol.
     speakers: HashMap<Arc<str>, usize>,
     footprint: FootprintPart,
 }
 
-/// Kafka's `ClassicGroupState`. A group that is `Dead` there does not exist here.
+/// Kafka's `ClassicGroupState`, without `Dead`: a dead group is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// No members.
+    /// The group has no members.
     Empty,
-    /// Waits for members to join.
+    /// The group is waiting for its members to rejoin.
     PreparingRebalance,
-    /// Waits for the leader to assign.
+    /// The group is waiting for the leader's assignment.
     CompletingRebalance,
-    /// Every member has its assignment, or can have it for the asking.
+    /// Every member has its assignment or can fetch it with SyncGroup.
     Stable,
 }
 
-/// `group.initial.rebalance.delay.ms`, begun again as long as members come and the longest rebalance time-out allows.
+/// The state of `group.initial.rebalance.delay.ms`. The delay is extended while new members arrive,
+/// up to the group's rebalance timeout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FirstWait {
     pub(crate) delay_ms: i32,
@@ -71,7 +74,7 @@ pub(crate) struct FirstWait {
 }
 
 impl State {
-    /// As ListGroups and DescribeGroups name it.
+    /// The state name used by ListGroups and DescribeGroups.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -83,7 +86,7 @@ impl State {
 }
 
 impl ClassicGroup {
-    /// A group that nobody has joined yet.
+    /// Creates an empty group.
     pub(crate) fn new(id: GroupId, now: Timestamp, footprint: &Footprint) -> Self {
         let mut footprint = footprint.part();
         footprint.add(GROUP_BYTES + id.as_str().len());
@@ -107,7 +110,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Members in the order of their ids.
+    /// Iterates over the members, sorted by id.
     pub fn members(&self) -> impl ExactSizeIterator<Item = (&MemberId, &Member)> {
         self.members.iter()
     }
@@ -137,7 +140,7 @@ impl ClassicGroup {
         self.state == State::Empty
     }
 
-    /// True if members are consumers, whose subscriptions can be read.
+    /// True if the protocol type is `consumer`, so that subscriptions have a known format.
     pub(crate) fn has_consumers(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
@@ -151,7 +154,7 @@ impl ClassicGroup {
         }
     }
 
-    /// True if its record says everything about it.
+    /// True if the soft state holds nothing beyond the group's record and can be dropped.
     pub(crate) fn is_idle(&self) -> bool {
         self.state == State::Empty && self.pending.is_empty()
     }
@@ -164,17 +167,18 @@ impl ClassicGroup {
         self.joining == self.members.len() && self.pending.is_empty()
     }
 
-    /// About how many bytes it takes, its record left out.
+    /// The estimated memory used by the group, excluding its record.
     pub(crate) fn footprint_bytes(&self) -> usize {
         self.footprint.bytes()
     }
 
-    /// The longest that any member asks for.
+    /// The largest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
 
-    /// The member that a request is from, if that is the one it says it is. No text is copied: heartbeats come this way.
+    /// Validates the member id and instance id of a request, and returns the stored id. Copies no
+    /// string, because it runs for every heartbeat.
     pub(crate) fn check_member(
         &self,
         id: &str,
@@ -194,9 +198,9 @@ impl ClassicGroup {
     }
 }
 
-/// Members come and go.
+/// Membership changes.
 impl ClassicGroup {
-    /// Adds a member, which was pending or unknown; its protocols have been checked.
+    /// Adds a new or pending member. The caller has validated its protocols.
     pub(crate) fn add(&mut self, id: MemberId, protocol_type: &Arc<str>, member: Member) {
         debug_assert!(!self.has_member(id.as_str()), "{id} is a member already");
         if self.members.is_empty() {
@@ -213,7 +217,8 @@ impl ClassicGroup {
         self.members.insert(id, member);
     }
 
-    /// Somebody is given an id, to come back with it. Whoever has to make way for that is returned.
+    /// Adds a pending member. Returns the oldest pending member if it was evicted to stay within
+    /// the limit.
     pub(crate) fn add_pending(&mut self, id: MemberId) -> Option<MemberId> {
         self.footprint.add(pending_bytes(&id));
         let oldest = self.pending.add(id)?;
@@ -221,14 +226,13 @@ impl ClassicGroup {
         Some(oldest)
     }
 
-    /// Forgets somebody who was given an id.
     pub(crate) fn remove_pending(&mut self, id: &MemberId) {
         if self.pending.remove(id) {
             self.footprint.subtract(pending_bytes(id));
         }
     }
 
-    /// Removes a member or a pending one. Whoever waits for an answer must have been answered.
+    /// Removes a member or pending member. The caller must have responded to its awaited request.
     pub(crate) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         self.remove_pending(id);
         self.unsynced.remove(id);
@@ -247,7 +251,7 @@ impl ClassicGroup {
         member
     }
 
-    /// A static member goes on under another id.
+    /// Moves a static member to a new member id.
     pub(crate) fn rename(&mut self, old: &MemberId, new: &MemberId) {
         let Some(member) = self.members.remove(old) else { return };
         if let Some(instance) = &member.instance {
@@ -264,7 +268,6 @@ impl ClassicGroup {
         self.members.insert(new.clone(), member);
     }
 
-    /// Changes what a member speaks.
     pub(crate) fn set_protocols(&mut self, id: &MemberId, protocols: Protocols) {
         let Some(member) = self.members.get_mut(id) else { return };
         discount(&mut self.speakers, &member.protocols);
@@ -274,7 +277,6 @@ impl ClassicGroup {
         member.protocols = protocols;
     }
 
-    /// Gives a member its part of what is assigned.
     pub(crate) fn set_assignment(&mut self, id: &MemberId, assignment: Bytes) {
         let Some(member) = self.members.get_mut(id) else { return };
         self.footprint.add(assignment.len());
@@ -282,7 +284,7 @@ impl ClassicGroup {
         member.assignment = assignment;
     }
 
-    /// Notes what a member waits for, and returns what it waited for before.
+    /// Sets the response that a member awaits, and returns the previous one.
     pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Waiting {
         let Some(member) = self.members.get_mut(id) else { return Waiting::No };
         self.joining -= usize::from(member.is_joining());
@@ -291,12 +293,13 @@ impl ClassicGroup {
         before
     }
 
-    /// For changes of what is neither a protocol, an assignment nor a wait.
+    /// Must not be used to change protocols, the assignment or the awaited response, which have
+    /// counters.
     pub(crate) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
         self.members.get_mut(id)
     }
 
-    /// Ends the waits for which `ends` holds and returns them: their callers must be answered.
+    /// Clears and returns the awaited responses that `matches` selects. The caller must send them.
     pub(crate) fn take_waiting(&mut self, ends: fn(Waiting) -> bool) -> Vec<(MemberId, Waiting)> {
         let mut taken = Vec::new();
         for (id, member) in self.members.iter_mut().filter(|(_, member)| ends(member.waiting)) {
@@ -306,7 +309,6 @@ impl ClassicGroup {
         taken
     }
 
-    /// Forgets all assignments.
     pub(crate) fn clear_assignments(&mut self) {
         for member in self.members.values_mut() {
             self.footprint.subtract(member.assignment.len());
@@ -314,7 +316,8 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader if it waits to join, else the first that does, who then leads. `None` if nobody does.
+    /// Keeps the leader if it has rejoined, and otherwise elects the first member that has. Returns
+    /// `None` if no member has rejoined.
     pub(crate) fn elect_joined_leader(&mut self) -> Option<&MemberId> {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         if !leader.is_some_and(Member::is_joining) {
@@ -324,7 +327,7 @@ impl ClassicGroup {
         self.leader.as_ref()
     }
 
-    /// A new generation, with the protocol that most members prefer among those that all of them speak.
+    /// Starts the next generation and selects its protocol.
     pub(crate) fn next_generation(&mut self, now: Timestamp) {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = self.select_protocol();
@@ -340,9 +343,9 @@ impl ClassicGroup {
     }
 }
 
-/// What members speak.
+/// Protocol selection and subscriptions.
 impl ClassicGroup {
-    /// Whether a member that speaks these can be in the group.
+    /// True if a member with this protocol type and these protocols is compatible with the group.
     pub(crate) fn supports(&self, protocol_type: &str, protocols: &Protocols) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && protocols.names().next().is_some();
@@ -352,7 +355,8 @@ impl ClassicGroup {
             && protocols.names().any(|name| speakers(name) == self.members.len())
     }
 
-    /// Each member votes for the first of its protocols that all members speak; the first by name wins a tie.
+    /// Each member votes for its most preferred protocol among those that all members support. A
+    /// tie goes to the name that sorts first.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let is_common = |name: &&Arc<str>| self.speakers.get(*name) == Some(&self.members.len());
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
@@ -365,7 +369,7 @@ impl ClassicGroup {
         most.map(|(name, _)| Arc::clone(name))
     }
 
-    /// What a member says in the protocol of this generation.
+    /// A member's metadata for the protocol of this generation.
     pub(crate) fn subscription_of(&self, member: &Member) -> Bytes {
         let protocol = self.protocol.as_deref().unwrap_or("");
         member.protocols.subscription(protocol).cloned().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! A member of a group, and the protocols it can speak.
+//! A member of a classic group and its supported protocols.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::coordinator::InstanceId;
 use crate::coordinator::group_state::Client;
 use crate::coordinator::machine::Token;
 
-/// A member (Kafka's `ClassicGroupMember`). Its id is the key under which the group keeps it.
+/// Kafka's `ClassicGroupMember`. The member id is its key in the group.
 #[derive(Debug)]
 pub struct Member {
     pub instance: Option<InstanceId>,
@@ -18,20 +18,21 @@ pub struct Member {
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     pub protocols: Protocols,
-    /// What the leader gave it in this generation; empty until then.
+    /// The assignment from the leader in this generation; empty until the leader has sent it.
     pub assignment: Bytes,
-    /// Came in this rebalance: nobody expects heartbeats of it yet, but it is not waited for without end either.
+    /// True if the member was added in this rebalance. It sends no heartbeats yet, and its session
+    /// timer runs the new-member join timeout.
     pub(crate) is_new: bool,
     pub(crate) waiting: Waiting,
 }
 
-/// What a member has asked for and not been answered yet.
+/// The response that a member is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiting {
     No,
-    /// JoinGroup: for the other members to join.
+    /// JoinGroup, sent when the join phase completes.
     Join(Token),
-    /// SyncGroup: for the leader to say who gets what.
+    /// SyncGroup, sent when the leader has provided the assignment.
     Sync(Token),
 }
 
@@ -46,7 +47,7 @@ impl Waiting {
 }
 
 impl Member {
-    /// A member that waits for nothing.
+    /// Creates a member that awaits no response.
     pub fn new(client: Client, protocols: Protocols) -> Self {
         Self {
             instance: None,
@@ -60,7 +61,7 @@ impl Member {
         }
     }
 
-    /// True for a member that keeps its place when it restarts (KIP-345).
+    /// True for a static member, which keeps its assignment across restarts (KIP-345).
     pub fn is_static(&self) -> bool {
         self.instance.is_some()
     }
@@ -69,25 +70,27 @@ impl Member {
         matches!(self.waiting, Waiting::Join(_))
     }
 
-    /// A member that waits for an answer sends no heartbeats meanwhile; a new one is given up in the end all the same.
+    /// True if an expired session must not remove the member, because it cannot send heartbeats
+    /// while it awaits a response. A new member is removed regardless.
     pub(crate) fn is_excused(&self) -> bool {
         !self.is_new && self.waiting != Waiting::No
     }
 }
 
-/// Names of protocols with the member's subscription in each, the preferred one first. Each name is there once.
+/// The protocols that a member supports with its metadata for each, most preferred first. Names are
+/// unique.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Protocols(Box<[(Arc<str>, Bytes)]>);
 
 impl Protocols {
-    /// Takes the first of each name. The bytes must not be slices of a request's frame.
+    /// Keeps the first entry for each name. The bytes must not be slices of a request frame.
     pub fn new(protocols: impl IntoIterator<Item = (Arc<str>, Bytes)>) -> Self {
         let mut known = HashSet::new();
         let is_first = |(name, _): &(Arc<str>, Bytes)| known.insert(Arc::clone(name));
         Self(protocols.into_iter().filter(is_first).collect())
     }
 
-    /// Copies what a JoinGroup says out of its frame.
+    /// Copies the protocols of a JoinGroup request out of its frame.
     pub(crate) fn copied(protocols: &[JoinGroupRequestProtocol]) -> Self {
         let copied = |protocol: &JoinGroupRequestProtocol| {
             (Arc::from(protocol.name.as_str()), Bytes::copy_from_slice(&protocol.metadata))
@@ -95,17 +98,15 @@ impl Protocols {
         Self::new(protocols.iter().map(copied))
     }
 
-    /// In the order of preference.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Bytes)> {
         self.0.iter().map(|(name, subscription)| (name, subscription))
     }
 
-    /// In the order of preference.
     pub fn names(&self) -> impl Iterator<Item = &Arc<str>> {
         self.0.iter().map(|(name, _)| name)
     }
 
-    /// What the member says in a protocol, if it speaks it.
+    /// The member's metadata for `protocol`, if it supports that protocol.
     pub fn subscription(&self, protocol: &str) -> Option<&Bytes> {
         self.0.iter().find(|(name, _)| &**name == protocol).map(|(_, subscription)| subscription)
     }

@@ -1,13 +1,13 @@
-//! Members that were given an id (KIP-394) and have not come back with it, the oldest first.
+//! Pending members: those that received a member id (KIP-394) and have not joined with it yet.
 //!
-//! Each is forgotten after its session time-out. Kafka hands out ids without bound until then; here a group holds so many at most,
-//! and the oldest makes way. Its client, if there is one, is told that nobody knows the id and asks for another.
+//! Each one expires after its session timeout. Kafka does not limit their number; here the oldest
+//! is evicted at [`PENDING_MAX`]. Its client gets `UNKNOWN_MEMBER_ID` and requests a new id.
 
 use std::collections::{BTreeMap, HashMap};
 
 use crate::coordinator::MemberId;
 
-/// Ids that a group has given out and waits for, at most. With its timer one takes about 300 bytes.
+/// The most pending members per group. Each uses about 300 bytes including its timer.
 pub(crate) const PENDING_MAX: usize = 10_000;
 
 /// The pending members of a group.
@@ -19,7 +19,7 @@ pub(crate) struct PendingMembers {
 }
 
 impl PendingMembers {
-    /// Adds one that is new. If there are too many now, the oldest is taken out and returned.
+    /// Adds a new pending member. If that exceeds the limit, removes and returns the oldest.
     pub(crate) fn add(&mut self, id: MemberId) -> Option<MemberId> {
         self.numbers.insert(id.clone(), self.next_number);
         self.by_age.insert(self.next_number, id);
@@ -32,7 +32,7 @@ impl PendingMembers {
         Some(oldest)
     }
 
-    /// True if it was there.
+    /// Returns true if the member was pending.
     pub(crate) fn remove(&mut self, id: &MemberId) -> bool {
         let number = self.numbers.remove(id);
         number.is_some_and(|number| self.by_age.remove(&number).is_some())
@@ -46,7 +46,7 @@ impl PendingMembers {
         self.numbers.is_empty()
     }
 
-    /// The oldest first.
+    /// Iterates from the oldest to the newest.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &MemberId> {
         self.by_age.values()
     }

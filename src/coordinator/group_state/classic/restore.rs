@@ -9,7 +9,8 @@ use crate::coordinator::records::{ClassicGroupMember, ClassicGroupValue};
 use crate::coordinator::{Footprint, GroupId, MemberId};
 use crate::types::Timestamp;
 
-/// The group of a record: `Stable` with members, else `Empty`. Each member speaks the protocol of the group only.
+/// Rebuilds a group from its record: `Stable` if it has members, else `Empty`. Each member supports
+/// only the group's selected protocol.
 pub(crate) fn restored(
     id: &GroupId,
     value: &ClassicGroupValue,
@@ -41,7 +42,7 @@ fn restored_member(value: &ClassicGroupMember, protocol: &Arc<str>) -> Member {
     let client =
         Client { id: value.client_id.as_str().into(), host: value.client_host.as_str().into() };
     let protocols = Protocols::new([(Arc::clone(protocol), value.subscription.clone())]);
-    // Records of Kafka before 0.10.1 have one time-out for both.
+    // Records written by Kafka before 0.10.1 have no separate rebalance timeout.
     let has_own_timeout = value.rebalance_timeout_ms != -1;
     Member {
         instance: value.group_instance_id.clone(),

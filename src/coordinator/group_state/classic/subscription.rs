@@ -1,21 +1,22 @@
-//! Topics in the subscription of a consumer (Kafka's `ConsumerProtocolSubscription`).
+//! Parses the topics of a consumer's subscription (Kafka's `ConsumerProtocolSubscription`).
 //!
 //! ```text
-//! version i16 | count i32 | count × (length i16, name) | user data: length i32 (−1 is null), bytes | fields of later versions
+//! version i16 | count i32 | count × (length i16, name)
+//!             | user data: length i32 (-1 is null), bytes | fields of later versions
 //! ```
 //!
-//! Later versions only add fields at the end, so version 0 is read of any of them, as Kafka does.
+//! Later versions only append fields, so every version is parsed as version 0, as in Kafka.
 
 use std::collections::BTreeSet;
 
 use bytes::Buf;
 
-/// The bytes are not a consumer's subscription.
+/// The bytes are not a valid consumer subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no subscription of a consumer")]
+#[error("malformed consumer subscription")]
 pub(crate) struct Foreign;
 
-/// Adds the topics of one member.
+/// Adds the topics of one member's subscription to `topics`.
 pub(crate) fn read_topics(
     mut bytes: &[u8],
     topics: &mut BTreeSet<Box<str>>,
@@ -47,7 +48,8 @@ fn read_name<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, Foreign> {
 mod tests {
     use super::*;
 
-    /// Sent by Kafka's Java consumer for one topic, `offsets` (version 3 with owned partitions, generation, rack).
+    /// A subscription to the topic `offsets` from Kafka's Java consumer (version 3, with owned
+    /// partitions, generation and rack).
     const JAVA: &[u8] = b"\x00\x03\x00\x00\x00\x01\x00\x07offsets\xff\xff\xff\xff\x00\x00\x00\x00\xff\xff\xff\xff\xff\xff";
 
     fn topics(bytes: &[u8]) -> Result<Vec<String>, Foreign> {
@@ -67,7 +69,7 @@ mod tests {
         let version_0 = &JAVA[..19];
         assert!(topics(version_0).is_ok());
         for end in 0..version_0.len() {
-            assert_eq!(topics(&version_0[..end]), Err(Foreign), "cut at {end}");
+            assert_eq!(topics(&version_0[..end]), Err(Foreign), "truncated at {end}");
         }
         for bytes in [
             &b"\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff"[..],

@@ -1,6 +1,7 @@
-//! About how much memory groups take, and which requests would make it more.
+//! Estimates the memory used by consumer groups, and determines which requests would increase it.
 //!
-//! Numbers are what an allocator was asked for, names and timers included; `tests/coordinator_memory.rs` holds them to it.
+//! The constants are measured allocation sizes, including ids and timers. The coordinator memory
+//! test checks them against the allocator.
 
 use std::mem::size_of;
 
@@ -15,16 +16,17 @@ use crate::types::TopicName;
 
 /// A group without members.
 pub(crate) const GROUP_BYTES: usize = 3_500;
-/// A member that has and subscribes to nothing, with a timer.
+/// A member without a subscription or assignment, and its timer.
 const MEMBER_BYTES: usize = 800;
-/// A topic that a member names; the name itself is shared.
+/// One subscribed topic of a member. The name itself is shared.
 const TOPIC_BYTES: usize = size_of::<TopicName>() + 8;
-/// A partition that a member holds, with its entry among the owners.
+/// One assigned partition and its entry in the owner map.
 const HELD_BYTES: usize = size_of::<Held>() + 48;
-/// A pattern that was resolved.
+/// One resolved regular expression.
 const RESOLVED_BYTES: usize = 200;
 
-/// What requests of known members may add while nothing may grow: they rarely say exactly the same twice.
+/// How much a request of a known member may add while growth is disallowed, because subscriptions
+/// vary slightly between requests.
 const GROWTH_BYTES_MAX: usize = 4 * 1024;
 
 pub(crate) fn member_bytes(id: &MemberId, member: &Member) -> usize {
@@ -56,7 +58,8 @@ pub(crate) fn resolved_bytes(pattern: &str, resolved: &RegularExpressionValue) -
     RESOLVED_BYTES + pattern.len() + resolved.topics.len() * TOPIC_BYTES
 }
 
-/// A group or a member that is not known, or one that says much more than before.
+/// True for a new group or member, or for a known member whose subscription is much larger than
+/// before.
 pub(crate) fn heartbeat_grows(
     group: Option<&ConsumerGroup>,
     request: &ConsumerGroupHeartbeatRequest,
@@ -73,7 +76,7 @@ pub(crate) fn heartbeat_grows(
     names + pattern > subscription_bytes(&member.subscription) + GROWTH_BYTES_MAX
 }
 
-/// As [`heartbeat_grows`], for a member of the classic protocol in a group of this kind.
+/// Like [`heartbeat_grows`], for a classic member of a consumer group.
 pub(crate) fn join_grows(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let instance = request.group_instance_id.as_deref();
     let instance = instance.and_then(|instance| group.static_member(instance));

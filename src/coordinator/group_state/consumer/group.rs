@@ -1,9 +1,9 @@
-//! A group of the new protocol: what its records add up to (Kafka's `ConsumerGroup`), and what it needs beside them.
+//! The hard and soft state of a consumer group (Kafka's `ConsumerGroup`).
 //!
-//! Owned by its shard. Changes only in `apply`; here are the bookkeeping that keeps counts right and questions about it.
-//! A member costs about 0.9 KiB, its session timer and an id of 22 characters included, and each partition that is held about
-//! 100 bytes (measured with 10,000 of each); a group another 3.5 KiB. Names of topics are kept once for all members.
-//! `footprint` keeps the sum.
+//! The shard owns the group, which changes only when a record is applied. This module has the
+//! queries and the bookkeeping that keeps counters consistent. A member uses about 0.9 KiB
+//! including its session timer and a 22-character id, an assigned partition about 100 bytes
+//! (measured with 10,000 of each), and the group another 3.5 KiB. Members share topic names.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,79 +15,81 @@ use crate::coordinator::records::{ConsumerMemberValue, RegularExpressionValue};
 use crate::coordinator::{InstanceId, MemberId};
 use crate::types::{Timestamp, TopicName};
 
-/// What the records of a group add up to.
+/// The hard state of a consumer group.
 #[derive(Debug, Default)]
 pub struct ConsumerGroup {
-    /// Grows with every change that needs a new target.
+    /// The group epoch, bumped by every change that requires a new target assignment.
     pub(crate) epoch: i32,
-    /// Hash over the subscribed topics when the epoch began.
+    /// The hash of the subscribed topics' metadata at the start of the epoch.
     pub(crate) metadata_hash: i64,
-    /// The log holds a record of type 4, which Kafka before 4.1 wrote: it gets a tombstone with the next change.
+    /// True if the log holds a record of type 4, written by Kafka before 4.1. The next change
+    /// deletes it with a tombstone.
     pub(crate) has_partitions_record: bool,
     pub(crate) target: TargetAssignment,
-    /// Topics that patterns matched.
+    /// The topics that each regular expression resolved to.
     pub(crate) resolved: BTreeMap<String, RegularExpressionValue>,
     members: BTreeMap<MemberId, Member>,
     static_members: HashMap<InstanceId, MemberId>,
     owners: Owners,
-    /// How many members name a topic, and how many resolved patterns match it.
+    /// The subscription counts of each topic.
     topics: HashMap<TopicName, Subscribers>,
-    /// How many members subscribe to a pattern.
+    /// The number of members that subscribe to each regular expression.
     patterns: BTreeMap<String, usize>,
-    /// How many members ask for an assignor.
+    /// The number of members that request each server-side assignor.
     assignors: BTreeMap<String, usize>,
-    /// How many members speak the classic protocol, and how many of them each of its assignment protocols.
+    /// The number of classic members, and how many of them support each protocol.
     classic_members: usize,
     classic_protocols: HashMap<String, usize>,
-    /// About how much memory members, targets and resolved patterns take.
+    /// The estimated memory used by members, target assignments and resolved expressions.
     bytes: usize,
 }
 
-/// Who should have what.
+/// The assignment that the group converges to.
 #[derive(Debug, Default)]
 pub(crate) struct TargetAssignment {
-    /// The epoch of the group that it was made for; −1 while the group is being deleted.
+    /// The group epoch that it was computed for; -1 while the group is being deleted.
     pub(crate) epoch: i32,
-    /// When it was made; 0 or less if that is not known.
+    /// When it was computed; 0 or less if unknown.
     pub(crate) made_at: Timestamp,
     pub(crate) members: HashMap<MemberId, Target>,
 }
 
-/// Who subscribes to a topic.
+/// The number of members that name a topic, and of resolved regular expressions that match it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subscribers {
     pub(crate) by_name: usize,
     pub(crate) by_pattern: usize,
 }
 
-/// What a group needs beside its records.
+/// The soft state of a consumer group.
 #[derive(Debug)]
 pub struct ConsumerSessions {
-    /// Subscribed topics may have changed: the next heartbeat compares them with the hash.
+    /// True if subscribed topics may have changed, so the next heartbeat must recompute the
+    /// metadata hash.
     pub(crate) refresh_metadata: bool,
 }
 
 impl Default for ConsumerSessions {
-    /// After a load nothing is known of what happened before.
+    /// Topics may have changed before the shard was loaded.
     fn default() -> Self {
         Self { refresh_metadata: true }
     }
 }
 
 impl ConsumerGroup {
-    /// A group that begins. It and its target have epoch 1 before anybody has joined, so that the first member gets epoch 2
-    /// (Kafka's `ModernGroup` since 4.3).
+    /// Creates a group. The group epoch and assignment epoch start at 1, so the first member gets
+    /// epoch 2 (Kafka's `ModernGroup` since 4.3).
     pub(crate) fn fresh() -> Self {
         let target = TargetAssignment { epoch: 1, ..TargetAssignment::default() };
         Self { epoch: 1, target, ..Self::default() }
     }
 
-    /// True if it is nothing but its epochs, so that it can be packed.
+    /// True if the group has no members, targets or resolved expressions, so that it can be packed.
     pub(crate) fn is_idle(&self) -> bool {
         self.members.is_empty() && self.target.members.is_empty() && self.resolved.is_empty()
     }
 
-    /// Packs a group that [`Self::is_idle`].
+    /// Packs the group, which must be [idle](Self::is_idle).
     pub(crate) fn pack(&self, packer: &mut Packer) {
         packer.int(self.epoch);
         packer.int(self.metadata_hash);
@@ -110,12 +112,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// About how many bytes it takes.
+    /// The estimated memory used by the group.
     pub(crate) fn footprint_bytes(&self) -> usize {
         footprint::GROUP_BYTES + self.bytes
     }
 
-    /// Members in the order of their ids.
+    /// Iterates over the members, sorted by id.
     pub(crate) fn members(&self) -> impl ExactSizeIterator<Item = Named<'_>> {
         self.members.iter()
     }
@@ -124,7 +126,7 @@ impl ConsumerGroup {
         self.members.get(id)
     }
 
-    /// A member with the name that the group keeps for it.
+    /// Returns a member together with its stored id.
     pub(crate) fn named(&self, id: &str) -> Option<Named<'_>> {
         self.members.get_key_value(id)
     }
@@ -141,7 +143,7 @@ impl ConsumerGroup {
         &self.owners
     }
 
-    /// Topics that members name or patterns match, whether they exist or not.
+    /// The topics subscribed to by name or regular expression, including names that do not exist.
     pub(crate) fn topics(&self) -> impl Iterator<Item = (&TopicName, Subscribers)> {
         self.topics.iter().map(|(name, subscribers)| (name, *subscribers))
     }
@@ -158,7 +160,8 @@ impl ConsumerGroup {
         self.patterns.get(pattern).copied().unwrap_or(0)
     }
 
-    /// Topics that a member subscribes to, by name or by pattern; a pattern that is not resolved yet matches none.
+    /// The topics that a member subscribes to by name or regular expression. An unresolved
+    /// expression matches nothing.
     pub(crate) fn subscription<'a>(
         &'a self,
         member: &'a Member,
@@ -169,14 +172,16 @@ impl ConsumerGroup {
         named.iter().chain(matched.filter(move |topic| named.binary_search(topic).is_err()))
     }
 
-    /// The assignor that most members ask for, the first of `known` if that is more than one; `None` if nobody asks.
+    /// The assignor that most members request, with ties broken by the order of `supported`. `None`
+    /// if no member requests one.
     pub(crate) fn preferred_assignor<'a>(&self, known: &'a [String]) -> Option<&'a str> {
         let votes = |name: &&String| self.assignors.get(*name).copied().unwrap_or(0);
         let first_of_most = known.iter().rev().max_by_key(votes)?;
         (votes(&first_of_most) > 0).then_some(first_of_most.as_str())
     }
 
-    /// True if all members subscribe to the same topics: each names all of them, or each has the same pattern and no names.
+    /// True if all members subscribe to the same topic names, or all to the same regular expression
+    /// and no names.
     pub(crate) fn is_homogeneous(&self) -> bool {
         let members = self.members.len();
         match self.patterns.values().next() {
@@ -193,17 +198,17 @@ impl ConsumerGroup {
         self.classic_members
     }
 
-    /// How many of the classic members speak an assignment protocol.
+    /// The number of classic members that support `protocol`.
     pub(crate) fn classic_speakers(&self, protocol: &str) -> usize {
         self.classic_protocols.get(protocol).copied().unwrap_or(0)
     }
 
-    /// What a member should have; nothing if no target has been made for it.
+    /// The member's target assignment; empty if none was computed yet.
     pub(crate) fn target_of(&self, member: &str) -> &[TopicIdPartition] {
         self.target.members.get(member).map_or(&[], Vec::as_slice)
     }
 
-    /// As ListGroups names it. Looks at every member.
+    /// The state name used by ListGroups. Takes time linear in the number of members.
     pub(crate) fn state(&self) -> &'static str {
         let is_reconciled = |member: &Member| member.current.is_reconciled_to(self.target.epoch);
         if self.members.is_empty() {
@@ -218,7 +223,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Bookkeeping, for `apply` only.
+/// Mutators, used only when a record is applied.
 impl ConsumerGroup {
     pub(crate) fn set_subscription(
         &mut self,
@@ -247,7 +252,7 @@ impl ConsumerGroup {
         member.current = current;
     }
 
-    /// Changes what a member should have; `None` if nobody says so any more.
+    /// Sets a member's target assignment, or removes it if `target` is `None`.
     pub(crate) fn set_target(&mut self, id: &MemberId, target: Option<Target>) {
         self.bytes += target.as_deref().map_or(0, footprint::target_bytes);
         let old = match target {
@@ -291,7 +296,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Members that subscribe to the same topics keep their names once.
+    /// Sorts the subscribed topic names and interns them, so that members share one allocation per
+    /// name.
     fn share_names(&self, subscription: &mut ConsumerMemberValue) {
         subscription.subscribed_topic_names.sort_unstable();
         subscription.subscribed_topic_names.dedup();

@@ -1,27 +1,28 @@
-//! A member of a group as its records say (Kafka's `ConsumerGroupMember`).
+//! The persisted state of a consumer group member (Kafka's `ConsumerGroupMember`).
 
 use super::partitions::{self, Holding, TopicIdPartition};
 use crate::coordinator::records::{ConsumerMemberValue, CurrentAssignmentValue};
 use crate::coordinator::{InstanceId, MemberId};
 use crate::types::TopicName;
 
-/// Epoch of a request that joins.
+/// The member epoch of a join request.
 pub(crate) const JOIN_EPOCH: i32 = 0;
-/// Epoch of a request that leaves, and of a member that is about to be removed.
+/// The member epoch of a leave request, and of a member that is about to be removed.
 pub(crate) const LEAVE_EPOCH: i32 = -1;
-/// Epoch of a request with which a static member leaves for a while, and of a member that did so.
+/// The member epoch with which a static member leaves temporarily, and which it keeps until it
+/// rejoins.
 pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// How far a member is on its way to its target (Kafka's `MemberState`).
+/// The reconciliation state of a member (Kafka's `MemberState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It has what it should have in its epoch.
+    /// The member owns its full target assignment for its epoch.
     Stable,
-    /// It still has to let go of partitions before it may enter the next epoch.
+    /// The member must revoke partitions before it can move to the next epoch.
     UnrevokedPartitions,
-    /// It waits for others to let go of partitions.
+    /// The member waits for other members to release partitions.
     UnreleasedPartitions,
-    /// Written by a later version: it must join anew.
+    /// A state written by a newer Kafka version. The member must rejoin.
     Unknown,
 }
 
@@ -45,11 +46,11 @@ impl MemberState {
     }
 }
 
-/// What a member has: its record of type 8.
+/// The current assignment of a member (record type 8).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Current {
     pub(crate) epoch: i32,
-    /// A request in this epoch is taken for one whose answer was lost.
+    /// A request with this epoch may be a retry after a lost response.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) assigned: Holding,
@@ -57,7 +58,7 @@ pub(crate) struct Current {
 }
 
 impl Default for Current {
-    /// Of a member that has just come.
+    /// The state of a new member.
     fn default() -> Self {
         Self {
             epoch: JOIN_EPOCH,
@@ -70,7 +71,7 @@ impl Default for Current {
 }
 
 impl Current {
-    /// A member that is about to be removed: holds nothing.
+    /// The state of a member that is about to be removed and owns no partitions.
     pub(crate) fn leaving() -> Self {
         Self { epoch: LEAVE_EPOCH, previous_epoch: LEAVE_EPOCH, ..Self::default() }
     }
@@ -99,25 +100,25 @@ impl Current {
         }
     }
 
-    /// Nothing is left to be done for the target of that epoch.
+    /// True if the member has fully reconciled to the target assignment of `target_epoch`.
     pub(crate) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 
-    /// Since when the member has a partition, be it on its way out.
+    /// The epoch in which the partition was assigned to the member, even if it is pending
+    /// revocation.
     pub(crate) fn held_since(&self, at: TopicIdPartition) -> Option<i32> {
         let held = partitions::find(&self.assigned, at);
         held.or_else(|| partitions::find(&self.pending_revocation, at)).map(|held| held.since_epoch)
     }
 
-    /// Enters an epoch; the one before it is remembered, also if they are the same, as in Kafka.
+    /// Moves to `epoch`. As in Kafka, the previous epoch is updated even if the two are equal.
     pub(crate) fn enter(&mut self, epoch: i32) {
         self.previous_epoch = self.epoch;
         self.epoch = epoch;
     }
 }
 
-/// A member.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) subscription: ConsumerMemberValue,
@@ -125,7 +126,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// One that nothing is known of yet.
+    /// Creates a member without a subscription or assignment.
     pub(crate) fn new() -> Self {
         Self { subscription: new_subscription(), current: Current::default() }
     }
@@ -134,33 +135,33 @@ impl Member {
         self.subscription.instance_id.as_ref()
     }
 
-    /// The pattern that the member subscribes to; the empty one counts as none.
+    /// The subscribed regular expression, unless it is empty.
     pub(crate) fn pattern(&self) -> Option<&str> {
         pattern(&self.subscription)
     }
 
-    /// Speaks the classic protocol.
+    /// True if the member uses the classic protocol.
     pub(crate) fn is_classic(&self) -> bool {
         self.subscription.classic.is_some()
     }
 
-    /// The member left for a while and may be replaced.
+    /// True for a static member that has left temporarily and may be replaced.
     pub(crate) fn is_away(&self) -> bool {
         self.current.epoch == STATIC_LEAVE_EPOCH
     }
 
-    /// Topics that it names.
+    /// The topics subscribed to by name.
     pub(crate) fn topics(&self) -> &[TopicName] {
         &self.subscription.subscribed_topic_names
     }
 }
 
-/// The pattern of a subscription; the empty one counts as none.
+/// The regular expression of a subscription, unless it is empty.
 pub(crate) fn pattern(subscription: &ConsumerMemberValue) -> Option<&str> {
     subscription.subscribed_topic_regex.as_deref().filter(|pattern| !pattern.is_empty())
 }
 
-/// What a member that has said nothing subscribes to.
+/// The metadata of a member before its first request.
 pub(crate) fn new_subscription() -> ConsumerMemberValue {
     ConsumerMemberValue {
         instance_id: None,
@@ -175,5 +176,5 @@ pub(crate) fn new_subscription() -> ConsumerMemberValue {
     }
 }
 
-/// A member with its name.
+/// A member together with its id.
 pub(crate) type Named<'a> = (&'a MemberId, &'a Member);

@@ -1,6 +1,7 @@
-//! Sets of partitions: what members should have and what they hold.
+//! Sets of partitions for target and current assignments.
 //!
-//! Both are vectors in rising order, which is compact, compared at memory speed, and what records and answers want.
+//! Both are sorted vectors, which are compact, fast to compare, and in the order that records and
+//! responses need.
 
 use std::collections::HashMap;
 
@@ -9,25 +10,26 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions 
 use crate::coordinator::records::AssignedTopic;
 use crate::types::{PartitionIndex, TopicId};
 
-/// A partition by the id of its topic (Kafka's `TopicIdPartition`). 20 bytes.
+/// A partition identified by topic id (Kafka's `TopicIdPartition`). 20 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TopicIdPartition {
     pub(crate) topic: TopicId,
     pub(crate) partition: PartitionIndex,
 }
 
-/// A partition that a member was given. 24 bytes.
+/// A partition in a member's current assignment. 24 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Held {
     pub(crate) at: TopicIdPartition,
-    /// The epoch in which the member was given it: commits of older epochs do not count (KIP-1251).
+    /// The member epoch in which it was assigned. Commits with an older epoch are rejected
+    /// (KIP-1251).
     pub(crate) since_epoch: i32,
 }
 
-/// What a member should have: in rising order, without doubles.
+/// A member's target assignment: sorted, without duplicates.
 pub(crate) type Target = Vec<TopicIdPartition>;
 
-/// What a member holds: in rising order, without doubles.
+/// A member's assigned partitions: sorted, without duplicates.
 pub(crate) type Holding = Vec<Held>;
 
 impl TopicIdPartition {
@@ -36,23 +38,20 @@ impl TopicIdPartition {
     }
 }
 
-/// True if `holding` has the partition.
 pub(crate) fn holds(holding: &[Held], at: TopicIdPartition) -> bool {
     find(holding, at).is_some()
 }
 
-/// The entry of a partition.
 pub(crate) fn find(holding: &[Held], at: TopicIdPartition) -> Option<&Held> {
     let index = holding.binary_search_by(|held| held.at.cmp(&at)).ok()?;
     holding.get(index)
 }
 
-/// The topics of a holding, each once.
+/// The distinct topics of an assignment.
 pub(crate) fn topics(holding: &[Held]) -> impl Iterator<Item = TopicId> + '_ {
     holding.chunk_by(|a, b| a.at.topic == b.at.topic).map(|chunk| chunk[0].at.topic)
 }
 
-/// A target that a record tells.
 pub(crate) fn target_from_record(topics: &[AssignedTopic]) -> Target {
     let partitions_of = |topic: &AssignedTopic| {
         let id = topic.topic_id;
@@ -66,7 +65,6 @@ pub(crate) fn target_from_record(topics: &[AssignedTopic]) -> Target {
     target
 }
 
-/// The reverse.
 pub(crate) fn target_to_record(target: &[TopicIdPartition]) -> Vec<AssignedTopic> {
     let topic = |chunk: &[TopicIdPartition]| AssignedTopic {
         topic_id: chunk[0].topic,
@@ -76,7 +74,7 @@ pub(crate) fn target_to_record(target: &[TopicIdPartition]) -> Vec<AssignedTopic
     target.chunk_by(|a, b| a.topic == b.topic).map(topic).collect()
 }
 
-/// A holding that a record tells; partitions without epochs of their own have been held since `epoch`.
+/// Partitions without an assignment epoch in the record get the member's `epoch`.
 pub(crate) fn holding_from_record(topics: &[AssignedTopic], epoch: i32) -> Holding {
     let mut holding = Holding::new();
     for topic in topics {
@@ -93,7 +91,6 @@ pub(crate) fn holding_from_record(topics: &[AssignedTopic], epoch: i32) -> Holdi
     holding
 }
 
-/// The reverse.
 pub(crate) fn holding_to_record(holding: &[Held]) -> Vec<AssignedTopic> {
     let topic = |chunk: &[Held]| AssignedTopic {
         topic_id: chunk[0].at.topic,
@@ -103,7 +100,7 @@ pub(crate) fn holding_to_record(holding: &[Held]) -> Vec<AssignedTopic> {
     holding.chunk_by(|a, b| a.at.topic == b.at.topic).map(topic).collect()
 }
 
-/// The partitions that a member says it owns. Their number is bounded by the request's frame.
+/// The partitions that a heartbeat reports as owned. The request size bounds their number.
 pub(crate) fn reported(topics: &[ReportedTopic]) -> impl Iterator<Item = TopicIdPartition> + '_ {
     topics.iter().flat_map(|topic| {
         let id = TopicId::from_bytes(topic.topic_id.into_bytes());
@@ -111,14 +108,13 @@ pub(crate) fn reported(topics: &[ReportedTopic]) -> impl Iterator<Item = TopicId
     })
 }
 
-/// Who holds what: how many members hold each partition, or have not let go of it yet.
+/// Counts the members that own each partition, including partitions pending revocation.
 ///
-/// It is never more than one, but while a log is read back whose cleaner has dropped what lay in between.
+/// A count exceeds one only during replay, when compaction has removed intermediate records.
 #[derive(Debug, Default)]
 pub(crate) struct Owners(HashMap<TopicIdPartition, u32>);
 
 impl Owners {
-    /// True if a member has it.
     pub(crate) fn is_held(&self, at: TopicIdPartition) -> bool {
         self.0.contains_key(&at)
     }

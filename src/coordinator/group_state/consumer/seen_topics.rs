@@ -8,12 +8,14 @@ use crate::types::TopicName;
 
 pub(crate) type Topics = Arc<HashMap<TopicName, Arc<Topic>>>;
 
-/// The topics that a shard has seen last.
+/// The topics in the last metadata image that a shard processed.
 #[derive(Debug, Default)]
 pub struct SeenTopics {
     pub(crate) topics: Topics,
-    /// End of the metadata when they last changed: patterns that were matched before are matched again.
+    /// The metadata end offset at the last topic change. Regular expressions resolved before it are
+    /// resolved again.
     pub(crate) changed_at: i64,
-    /// The pattern of the current heartbeat with its topics, so that it is compiled and matched once.
+    /// The regular expression of the current heartbeat and its topics, cached so that it is
+    /// compiled and matched only once.
     pub(crate) checked_pattern: Option<(String, Vec<TopicName>)>,
 }

@@ -8,13 +8,14 @@ use crate::coordinator::packed::ScanCursor;
 use crate::metadata::Image;
 use crate::types::{TopicId, TopicName};
 
-/// What is still to be deleted. Lost with the process: a restart finds topics that are gone by itself, and whoever asked
-/// for a group asks again.
+/// Deletions in progress. This is soft state: a reload detects deleted topics again, and the client
+/// retries DeleteGroups.
 #[derive(Debug, Default)]
 pub struct Deletions {
     pub(crate) topics: BTreeSet<(TopicName, TopicId)>,
     pub(crate) groups: VecDeque<(GroupId, Token)>,
-    /// For offsets whose records have no topic id: the id that the name had when the shard was loaded.
+    /// For offsets whose records have no topic id: the id that the topic had when the shard was
+    /// loaded.
     assumed_ids: HashMap<TopicName, TopicId>,
     /// The most recently deleted topic at the last check.
     last_removed: Option<TopicId>,
@@ -22,7 +23,7 @@ pub struct Deletions {
 }
 
 impl Deletions {
-    /// True the first time, and whenever a topic was deleted since the previous call.
+    /// True on the first call, and whenever a topic was deleted since the previous call.
     pub(crate) fn take_notice(&mut self, image: &Image) -> bool {
         let last_removed = image.removed_topics.back().copied();
         let was_checked = std::mem::replace(&mut self.has_checked, true);
@@ -34,13 +35,13 @@ impl Deletions {
         if id.is_zero() { *self.assumed_ids.entry(topic.clone()).or_insert(current) } else { id }
     }
 
-    /// True for a topic that is gone and whose offsets are still being deleted.
+    /// True for a deleted topic whose offsets are still being deleted.
     pub(crate) fn is_deleted(&self, topic: &TopicName, id: TopicId) -> bool {
         !self.topics.is_empty() && self.topics.contains(&(topic.clone(), id))
     }
 }
 
-/// Groups that are still to be looked at in this round.
+/// The groups that the current expiration round has yet to check.
 #[derive(Debug, Default)]
 pub struct ExpiryRound {
     pub(crate) groups: Vec<GroupId>,

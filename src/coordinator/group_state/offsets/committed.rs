@@ -1,9 +1,9 @@
-//! The committed offsets of a shard: what its records of types 0 and 1 add up to.
+//! The committed offsets of a shard: the result of replaying its records of types 0 and 1.
 //!
-//! A group of at most [`PACKED_OFFSETS_MAX`] offsets is packed (`packing`): about 15 bytes beside its
-//! name, and 8 to 12 for each offset. It is read in place and unpacked for a write, until another
-//! group is written. In a larger group an offset costs 37 bytes, and 80 more with metadata.
-//! Everything is kept sorted, so that responses come in a fixed order.
+//! A group with at most [`PACKED_OFFSETS_MAX`] offsets is stored packed (see `packing`), in about
+//! 15 bytes plus its id and 8 to 12 bytes per offset. It is read in place; a write unpacks it until
+//! another group is written. In a larger group an offset takes 37 bytes, and 80 more if it has
+//! metadata. Offsets are kept sorted, so responses have a deterministic order.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::OnceLock;
@@ -18,25 +18,26 @@ use crate::types::{
     LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
 };
 
-/// Committed offsets of a shard, by group, topic and partition; those of open transactions beside them.
+/// The committed offsets of a shard by group, topic and partition, and the pending offsets of open
+/// transactions.
 #[derive(Debug, Default)]
 pub struct CommittedOffsets {
-    /// Large groups, and the one that was written last.
+    /// Large groups, and the most recently written group.
     unpacked: HashMap<GroupId, GroupOffsets>,
     unpacked_bytes: usize,
     last_written: Option<GroupId>,
     packed: PackedMap,
-    /// The names in `packed`, for the accessor that returns references. The broker never fills it.
+    /// The group ids in `packed`, cached for [`Self::groups`], which the broker itself never calls.
     packed_ids: OnceLock<Vec<GroupId>>,
     topics: TopicTable,
     pending: PendingOffsets,
 }
 
-/// A committed offset and where it belongs; fields are named as in Kafka's OffsetCommitValue.
+/// A committed offset with its partition. Fields are named as in Kafka's `OffsetCommitValue`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommittedOffset<'a> {
     pub topic: &'a TopicName,
-    /// Zero if the record did not say.
+    /// Zero if the record has no topic id.
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub offset: Offset,
@@ -46,25 +47,26 @@ pub struct CommittedOffset<'a> {
     pub expire_timestamp: Option<Timestamp>,
 }
 
-/// A packed group is searched linearly and copied for each write, so it must be small.
+/// A packed group is searched linearly and copied on every write, so it must be small.
 const PACKED_OFFSETS_MAX: usize = 128;
 
-/// The same for what it takes unpacked, metadata included.
+/// The largest unpacked size of a group that is packed, including metadata.
 pub(crate) const PACKED_GROUP_BYTES_MAX: usize = 24 * 1024;
 
-/// A group with offsets; its name is extra.
+/// The overhead of a group with offsets, excluding its id.
 const GROUP_BYTES: usize = 90;
-/// A topic of a group.
+/// The overhead of one topic in a group.
 const TOPIC_BYTES: usize = 80;
-/// An offset, and what it takes beside if it has fields that are rare; metadata is extra.
+/// The size of an offset, and the extra size of its rare fields, excluding metadata.
 const OFFSET_BYTES: usize = size_of::<PartitionOffset>() + 5;
 const RARE_BYTES: usize = size_of::<RareFields>() + 16;
 
-/// Offsets of a group by name and id of the topic. A partition is under one id at a time.
+/// The offsets of a group, sorted by topic name and id. A partition is stored under only one topic
+/// id at a time.
 #[derive(Debug, Default)]
 struct GroupOffsets {
     topics: Vec<TopicOffsets>,
-    /// About how much memory `topics` takes.
+    /// The estimated memory used by `topics`.
     bytes: usize,
 }
 
@@ -72,7 +74,7 @@ struct GroupOffsets {
 struct TopicOffsets {
     topic: TopicName,
     id: TopicId,
-    /// By partition. Large groups are deleted from the front.
+    /// Sorted by partition. A deque, because large groups are deleted from the front.
     partitions: VecDeque<PartitionOffset>,
 }
 
@@ -85,7 +87,7 @@ struct PartitionOffset {
     rare: Option<Box<RareFields>>,
 }
 
-// There may be millions.
+// There can be millions of these.
 const _: () = assert!(size_of::<PartitionOffset>() == 32);
 
 #[derive(Debug)]
@@ -95,7 +97,7 @@ struct RareFields {
 }
 
 impl CommittedOffsets {
-    /// A committed offset, or the end of one.
+    /// Applies an offset commit record, or its tombstone if `value` is `None`.
     pub(crate) fn apply(
         &mut self,
         group: &GroupId,
@@ -115,9 +117,9 @@ impl CommittedOffsets {
         }
     }
 
-    /// A record of an open transaction.
+    /// Applies a record of an open transaction.
     pub(crate) fn apply_pending(&mut self, producer: ProducerId, record: &GroupRecord) {
-        // Nothing else is written in a transaction.
+        // Only offset commits are written transactionally.
         let GroupRecord::OffsetCommit { group, topic, partition, value } = record else { return };
         match value {
             Some(value) => self.pending.add(producer, group, topic, *partition, value),
@@ -125,14 +127,14 @@ impl CommittedOffsets {
         }
     }
 
-    /// A transaction has ended: its offsets count from now on, or never did.
+    /// Applies a transaction marker: commits or discards the producer's pending offsets.
     pub(crate) fn apply_ended(&mut self, producer: ProducerId, outcome: Outcome) {
         for (group, topic, partition, value) in self.pending.end(producer, outcome) {
             self.put(&group, &topic, partition, &value);
         }
     }
 
-    /// What was committed last, transactions that are open left out.
+    /// The last committed offset of a partition, ignoring open transactions.
     pub fn get(
         &self,
         group: &str,
@@ -148,32 +150,32 @@ impl CommittedOffsets {
         }
     }
 
-    /// Offsets of a group, by topic and partition.
+    /// The offsets of a group, sorted by topic and partition.
     pub fn of_group(&self, group: &str) -> impl Iterator<Item = CommittedOffset<'_>> {
         let unpacked = self.unpacked.get(group).into_iter().flat_map(GroupOffsets::iter);
         unpacked.chain(self.topics.unpack(self.packed.get(group).unwrap_or_default()))
     }
 
-    /// Groups that have offsets, committed or in open transactions; a group may come twice. The
-    /// first call after a change copies the names of all small groups.
+    /// The groups with committed or pending offsets; a group may appear twice. The first call after
+    /// a change copies the ids of all packed groups.
     pub fn groups(&self) -> impl Iterator<Item = &GroupId> {
         let copy = || self.packed.iter().map(|(group, _)| group.into()).collect();
         self.unpacked_groups().chain(self.packed_ids.get_or_init(copy))
     }
 
-    /// Groups that have offsets, committed or in open transactions, once each.
+    /// The groups with committed or pending offsets, without duplicates.
     pub(crate) fn group_names(&self) -> impl Iterator<Item = &str> {
         let packed = self.packed.iter().map(|(group, _)| group);
         self.unpacked_groups().map(GroupId::as_str).chain(packed)
     }
 
-    /// Groups with offsets that [`Self::scan_packed`] does not visit, once each.
+    /// The groups with offsets that [`Self::scan_packed`] does not visit, without duplicates.
     pub(crate) fn unpacked_groups(&self) -> impl Iterator<Item = &GroupId> {
         let only_pending = self.pending.groups().filter(|id| !self.has_committed(id.as_str()));
         self.unpacked.keys().chain(only_pending)
     }
 
-    /// The next small groups of a scan.
+    /// The next packed groups of a scan.
     pub(crate) fn scan_packed(
         &self,
         cursor: &mut ScanCursor,
@@ -182,7 +184,7 @@ impl CommittedOffsets {
         self.packed.scan(cursor, groups_max).into_iter().map(|(group, _)| group)
     }
 
-    /// True if the group has offsets, committed or in open transactions.
+    /// True if the group has committed or pending offsets.
     pub fn has_group(&self, group: &str) -> bool {
         self.has_committed(group) || self.pending.has_group(group)
     }
@@ -191,18 +193,18 @@ impl CommittedOffsets {
         self.unpacked.contains_key(group) || self.packed.contains(group)
     }
 
-    /// About how many bytes all of them take.
+    /// The estimated memory used by all offsets.
     pub(crate) fn footprint_bytes(&self) -> usize {
         let committed = self.unpacked_bytes + self.packed.footprint_bytes();
         committed + self.topics.footprint_bytes() + self.pending.footprint_bytes()
     }
 
-    /// What open transactions would commit.
+    /// The offsets of open transactions.
     pub(crate) fn pending(&self) -> &PendingOffsets {
         &self.pending
     }
 
-    /// Every topic with committed offsets, and its id as the records say.
+    /// Every topic with committed offsets, with the topic id from its records.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicKey> {
         self.topics.keys()
     }
@@ -264,7 +266,7 @@ impl CommittedOffsets {
         }
     }
 
-    /// Changes the offsets of a group, which exists from its first offset to its last.
+    /// Modifies the offsets of a group. The group's entry exists only while it has offsets.
     fn change(&mut self, group: &GroupId, change: impl FnOnce(&mut GroupOffsets, &mut TopicTable)) {
         if self.last_written.as_ref() != Some(group) {
             self.pack_last_written();
@@ -329,12 +331,12 @@ impl GroupOffsets {
         })
     }
 
-    /// `new_topic` is called for the first offset of a topic, and returns the name to keep.
+    /// `new_topic` is called for the first offset of a topic and returns the shared name to store.
     fn put(&mut self, committed: &CommittedOffset<'_>, new_topic: impl FnOnce() -> TopicName) {
         let id = committed.topic_id;
         let at = self.find(committed.topic, id).unwrap_or_else(|at| {
             self.bytes += TOPIC_BYTES;
-            // One at a time: most groups have one topic, most topics one partition or a few.
+            // Grow by exactly one at first: most groups have one topic with few partitions.
             self.topics.reserve_exact(usize::from(self.topics.is_empty()));
             let topic = TopicOffsets { topic: new_topic(), id, partitions: VecDeque::new() };
             self.topics.insert(at, topic);
@@ -346,7 +348,7 @@ impl GroupOffsets {
         self.bytes -= old.map_or(0, |old| old.bytes());
     }
 
-    /// Forgets a partition, but not under the id `kept`.
+    /// Removes the offset of a partition under every topic id except `kept`.
     fn remove_but(
         &mut self,
         topic: &TopicName,
@@ -374,7 +376,7 @@ impl TopicOffsets {
         self.partitions.binary_search_by_key(&partition, |known| known.partition)
     }
 
-    /// What was there before.
+    /// Returns the replaced offset.
     fn put(&mut self, offset: PartitionOffset) -> Option<PartitionOffset> {
         match self.find(offset.partition) {
             Ok(at) => Some(std::mem::replace(&mut self.partitions[at], offset)),
@@ -386,7 +388,6 @@ impl TopicOffsets {
         }
     }
 
-    /// What was there.
     fn remove(&mut self, partition: PartitionIndex) -> Option<PartitionOffset> {
         self.find(partition).ok().and_then(|at| self.partitions.remove(at))
     }
@@ -410,7 +411,7 @@ impl PartitionOffset {
         }
     }
 
-    /// About how much memory it takes.
+    /// The estimated memory used by this offset.
     fn bytes(&self) -> usize {
         OFFSET_BYTES + self.rare.as_ref().map_or(0, |rare| RARE_BYTES + rare.metadata.len())
     }

@@ -1,7 +1,8 @@
-//! The packed form of the offsets of a small group, and the table of topics that it refers to.
+//! The packed representation of a small group's offsets, and the topic table that it refers to.
 //!
-//! For each topic: its slot in the table and the number of offsets. For each offset: partition,
-//! offset, leader epoch, commit time relative to the one before, metadata, optional expiry time.
+//! Per topic: its slot in the table and the number of offsets. Per offset: partition, offset,
+//! leader epoch, commit timestamp relative to the previous one, metadata, and optional expire
+//! timestamp.
 
 use std::collections::HashMap;
 
@@ -9,13 +10,13 @@ use super::committed::CommittedOffset;
 use crate::coordinator::packed::{Packer, Unpacker};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-/// A topic in the table; its name is extra.
+/// The overhead of a topic in the table, excluding its name.
 const TOPIC_BYTES: usize = 160;
 
-/// A topic as offset records name it. A topic that was created again is another one.
+/// A topic as offset records identify it. A recreated topic has a different key.
 pub(crate) type TopicKey = (TopicName, TopicId);
 
-/// The topics that groups of a shard have offsets of.
+/// The reference-counted topics for which the groups of a shard have offsets.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTable {
     uses: HashMap<TopicKey, Uses>,
@@ -31,7 +32,7 @@ struct Uses {
 }
 
 impl TopicTable {
-    /// One more group uses a topic. Returns the name that all of them share.
+    /// Adds a group's reference to a topic. Returns the shared topic name.
     pub(crate) fn acquire(&mut self, topic: &TopicName, id: TopicId) -> TopicName {
         let entry = self.uses.entry((topic.clone(), id));
         let shared = entry.key().0.clone();
@@ -48,7 +49,7 @@ impl TopicTable {
         shared
     }
 
-    /// One group fewer uses a topic.
+    /// Releases a group's reference to a topic.
     pub(crate) fn release(&mut self, key: &TopicKey) {
         let uses = self.uses.get_mut(key).expect("every topic of a group is counted");
         uses.groups -= 1;
@@ -88,7 +89,7 @@ impl TopicTable {
         packer
     }
 
-    /// The reverse of [`Self::pack`].
+    /// The inverse of [`Self::pack`].
     pub(crate) fn unpack<'a>(
         &'a self,
         packed: &'a [u8],

@@ -1,8 +1,9 @@
-//! Offsets of transactions that are open.
+//! The pending offsets of open transactions.
 //!
-//! A partition may have several, of different producers, in the order of the log. The newest commit counts, whatever its kind
-//! and whenever its transaction ends: one that something newer has replaced stays until its transaction ends, because it still
-//! makes the partition unstable, but is dropped then.
+//! A partition can have one pending offset per producer, kept in log order. The commit that is
+//! latest in the log wins, whether it is transactional or not and whenever its transaction ends. A
+//! superseded offset is kept until its transaction ends, because it still makes the partition
+//! unstable, and is then discarded.
 
 use std::collections::HashMap;
 
@@ -11,17 +12,18 @@ use crate::coordinator::machine::Outcome;
 use crate::coordinator::records::OffsetCommitValue;
 use crate::types::{PartitionIndex, ProducerId, TopicId, TopicName};
 
-/// What open transactions would commit.
+/// The offsets that open transactions would commit.
 #[derive(Debug, Default)]
 pub(crate) struct PendingOffsets {
     groups: HashMap<GroupId, Topics>,
-    /// Where each open transaction has offsets. What a tombstone has taken away since is still listed.
+    /// The partitions for which each open transaction has offsets, including those since deleted by
+    /// a tombstone.
     open: HashMap<ProducerId, Vec<(GroupId, TopicName, PartitionIndex)>>,
-    /// About how much memory they take.
+    /// The estimated memory used.
     bytes: usize,
 }
 
-/// An offset with its places in the maps; metadata is extra.
+/// The size of a pending offset and its map entries, excluding metadata.
 const OFFSET_BYTES: usize = 400;
 
 type Topics = HashMap<TopicName, HashMap<PartitionIndex, Vec<PendingOffset>>>;
@@ -33,11 +35,12 @@ struct PendingOffset {
     superseded: bool,
 }
 
-/// An offset that counts from now on.
+/// An offset that became committed with its transaction.
 type Settled = (GroupId, TopicName, PartitionIndex, OffsetCommitValue);
 
 impl PendingOffsets {
-    /// A transaction commits an offset.
+    /// Adds an offset of an open transaction, replacing the producer's previous one for the
+    /// partition.
     pub(crate) fn add(
         &mut self,
         producer: ProducerId,
@@ -46,7 +49,7 @@ impl PendingOffsets {
         partition: PartitionIndex,
         value: &OffsetCommitValue,
     ) {
-        // Each record that is read from the log has its own copy of the name; only one is kept.
+        // Each replayed record has its own copy of the group id; keep only one.
         let entry = self.groups.entry(group.clone());
         let group = entry.key().clone();
         let topics = entry.or_insert_with(|| {
@@ -67,7 +70,7 @@ impl PendingOffsets {
         offsets.push(offset);
     }
 
-    /// Something newer was committed for a partition.
+    /// Marks the pending offsets of a partition as superseded by a newer commit.
     pub(crate) fn supersede(
         &mut self,
         group: &GroupId,
@@ -79,12 +82,12 @@ impl PendingOffsets {
         offsets.into_iter().flatten().for_each(|offset| offset.superseded = true);
     }
 
-    /// Forgets the offsets of a partition.
+    /// Removes all pending offsets of a partition.
     pub(crate) fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
         self.retain(group, topic, partition, |_| false);
     }
 
-    /// Ends a transaction. What is given back counts from now on.
+    /// Ends a transaction. Returns the offsets that are now committed.
     pub(crate) fn end(&mut self, producer: ProducerId, outcome: Outcome) -> Vec<Settled> {
         let places = self.open.remove(&producer).unwrap_or_default();
         let mut settled = Vec::new();
@@ -97,12 +100,12 @@ impl PendingOffsets {
         settled
     }
 
-    /// About how many bytes they take.
+    /// The estimated memory used.
     pub(crate) fn footprint_bytes(&self) -> usize {
         self.bytes
     }
 
-    /// True if a transaction that is open has an offset of the partition.
+    /// True if the partition has a pending offset.
     pub(crate) fn is_unstable(&self, group: &str, topic: &str, partition: PartitionIndex) -> bool {
         self.groups
             .get(group)
@@ -110,7 +113,7 @@ impl PendingOffsets {
             .is_some_and(|partitions| partitions.contains_key(&partition))
     }
 
-    /// The topic ids of the offsets that open transactions have of a partition.
+    /// The topic ids of a partition's pending offsets.
     pub(crate) fn topic_ids(
         &self,
         group: &str,
@@ -121,17 +124,17 @@ impl PendingOffsets {
         offsets.into_iter().flatten().map(|offset| offset.value.topic_id)
     }
 
-    /// Groups with offsets in open transactions.
+    /// The groups with pending offsets.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &GroupId> {
         self.groups.keys()
     }
 
-    /// True if a transaction that is open has offsets of the group.
+    /// True if the group has pending offsets.
     pub(crate) fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
-    /// Partitions of a group with offsets in open transactions.
+    /// The partitions for which a group has pending offsets.
     pub(crate) fn of_group(
         &self,
         group: &str,
@@ -140,7 +143,7 @@ impl PendingOffsets {
         topics.flat_map(|(topic, partitions)| partitions.keys().map(move |at| (topic, *at)))
     }
 
-    /// Every offset in an open transaction, with the id of its topic as its record says.
+    /// Every pending offset, with the topic id from its record.
     pub(crate) fn all(
         &self,
     ) -> impl Iterator<Item = (&GroupId, &TopicName, TopicId, PartitionIndex)> {
@@ -153,8 +156,8 @@ impl PendingOffsets {
         })
     }
 
-    /// Takes out a producer's offset of a partition; nothing if it was superseded. What is committed supersedes what is
-    /// older.
+    /// Removes a producer's offset for a partition, and returns it unless it was superseded. A
+    /// commit supersedes all older pending offsets.
     fn take(
         &mut self,
         producer: ProducerId,
@@ -174,7 +177,7 @@ impl PendingOffsets {
         (!own.superseded).then_some(own.value)
     }
 
-    /// Keeps some offsets of a partition, and nothing empty.
+    /// Retains the offsets of a partition that `keep` selects, and removes empty map entries.
     fn retain(
         &mut self,
         group: &GroupId,

@@ -1,10 +1,15 @@
-//! What the log of a shard knows of producers (Kafka's `ProducerStateManager` as far as coordinators meet it).
+//! A mirror of the producer state of a shard's log (the part of Kafka's `ProducerStateManager` that
+//! affects coordinators).
 //!
-//! A log refuses what comes from an older life of a producer, and a shard whose log refuses something is thrown away: so the
-//! shard refuses it first. Soft state, made of what the log knows when the shard is read, and of everything written since. It
-//! may know more than the log, whose memory ends earlier, never less: but for a time after `producer.id.expiration.ms` was raised, when
-//! a shard that a log has refused learns of it by being read again. The same holds for silent producers that were forgotten
-//! early because many new ones came; their commits are still checked by the coordinator of transactions.
+//! The log rejects writes with a stale producer epoch, and a failed append unloads the shard, so
+//! the shard must reject them first. This is soft state, initialized from the log on load and
+//! updated on every write.
+//!
+//! It normally knows at least as much as the log, which expires producers earlier. There are two
+//! exceptions: shortly after `producer.id.expiration.ms` was raised, and for idle producers that
+//! were evicted early because many new ones appeared. The log may then reject a write, and the
+//! reload restores the mirror. The transaction coordinator still verifies the commits of such
+//! producers.
 
 use std::collections::HashMap;
 
@@ -12,36 +17,36 @@ use crate::coordinator::group_state::MarkerError;
 use crate::coordinator::machine::LogProducer;
 use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
-/// No life of a producer has a higher one.
+/// The highest producer epoch.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
-/// A producer, its place in the map included.
+/// The size of a producer and its map entry.
 const PRODUCER_BYTES: usize = 48;
 
-/// Silent producers are also forgotten whenever so many new ones have come, so that used-once
-/// transactional ids cannot fill the memory of groups.
+/// Idle producers are also evicted whenever this many new ones have appeared, so that single-use
+/// transactional ids cannot fill the group coordinator's memory.
 const NEW_PRODUCERS_PER_SWEEP: usize = 2_048;
 
-/// Producers of a shard.
+/// The producer state of a shard.
 #[derive(Debug, Default)]
 pub struct KnownProducers {
     by_id: HashMap<ProducerId, KnownProducer>,
-    /// Their number after the last sweep or load.
+    /// The number of producers after the last sweep or load.
     swept_len: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct KnownProducer {
     epoch: ProducerEpoch,
-    /// −1 before the first marker.
+    /// -1 before the first marker.
     coordinator_epoch: i32,
     in_transaction: bool,
-    /// Since the last look.
+    /// True if the producer has written since the last sweep.
     was_heard: bool,
 }
 
 impl KnownProducer {
-    /// Where one stands that nothing is known of: before its first epoch.
+    /// The state of an unknown producer, which precedes every epoch.
     const UNKNOWN: Self = Self {
         epoch: ProducerEpoch::NONE,
         coordinator_epoch: -1,
@@ -50,19 +55,19 @@ impl KnownProducer {
     };
 }
 
-/// What a record of a producer's transaction would be to the log.
+/// How the log would treat a transactional record from a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Part of the transaction that is open.
+    /// It belongs to the producer's open transaction.
     InTransaction,
-    /// The first of a transaction, if there is one.
+    /// It would start a transaction, which must be verified first.
     Outside,
-    /// From an older life of the producer.
+    /// It has a stale producer epoch.
     Fenced,
 }
 
 impl KnownProducers {
-    /// Takes over what the log knows.
+    /// Initializes the mirror from the log's producer state.
     pub fn restore(&mut self, producers: &[LogProducer]) {
         for known in producers {
             let LogProducer { producer, coordinator_epoch, in_transaction } = *known;
@@ -73,17 +78,15 @@ impl KnownProducers {
         self.swept_len = self.by_id.len();
     }
 
-    /// About how many bytes they take.
+    /// The estimated memory used.
     pub fn footprint_bytes(&self) -> usize {
         self.by_id.len() * PRODUCER_BYTES
     }
 
-    /// True while no producer is known.
     pub(crate) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// Where a producer stands.
     pub(crate) fn standing(&self, producer: ProducerIdAndEpoch) -> Standing {
         match self.by_id.get(&producer.id) {
             Some(known) if producer.epoch < known.epoch => Standing::Fenced,
@@ -94,7 +97,7 @@ impl KnownProducers {
         }
     }
 
-    /// A record of its transaction is written.
+    /// Records that a transactional record was written.
     pub(crate) fn wrote(&mut self, producer: ProducerIdAndEpoch) {
         let known = self.known(producer.id);
         known.epoch = producer.epoch;
@@ -102,9 +105,11 @@ impl KnownProducers {
         known.was_heard = true;
     }
 
-    /// Whether a marker may be written (Kafka's `ProducerAppendInfo.appendEndTxnMarker`). The end of a transaction of version 2
-    /// raises the epoch, so that one that does not comes late, and would end the wrong transaction. Where none is open it may
-    /// come twice: who sent it was not told that it is here. No epoch comes after the last one.
+    /// Validates a marker (Kafka's `ProducerAppendInfo.appendEndTxnMarker`).
+    ///
+    /// Transaction version 2 bumps the epoch with every marker, so a marker with the current epoch
+    /// is late and would end the wrong transaction. It is accepted if no transaction is open,
+    /// because it is then a retry, and at the highest epoch, which cannot be bumped.
     pub(crate) fn check_marker(&self, marker: &Marker) -> Result<(), MarkerError> {
         let known = self.by_id.get(&marker.producer.id).unwrap_or(&KnownProducer::UNKNOWN);
         let epoch = marker.producer.epoch;
@@ -121,7 +126,7 @@ impl KnownProducers {
         }
     }
 
-    /// A marker is written.
+    /// Records that a marker was written.
     pub(crate) fn ended(&mut self, marker: &Marker) {
         let (epoch, coordinator_epoch) = (marker.producer.epoch, marker.coordinator_epoch);
         let known =
@@ -132,7 +137,7 @@ impl KnownProducers {
         }
     }
 
-    /// Forgets producers that were not heard of since the last look and have no transaction open.
+    /// Evicts producers that have not written since the last sweep and have no open transaction.
     pub(crate) fn forget_silent(&mut self) {
         self.by_id.retain(|_, known| std::mem::take(&mut known.was_heard) || known.in_transaction);
         self.by_id.shrink_to(self.by_id.len() + NEW_PRODUCERS_PER_SWEEP);

@@ -1,8 +1,8 @@
-//! A commit of a transaction that waits for a verdict, in memory of its own.
+//! An owned copy of a TxnOffsetCommit request that awaits verification.
 //!
-//! The strings of a request are slices of its frame, and a frame is as large as its connection's read buffer. The connection counts
-//! that buffer until the request is answered, but nobody does once the connection is gone; so what waits is copied, and counted
-//! as state of its shard.
+//! The strings of a request are slices of its frame, which keeps the connection's whole read buffer
+//! alive. The connection accounts for that buffer only while it is open, so a waiting request is
+//! copied and counted as state of its shard.
 
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::txn_offset_commit_request::{
@@ -14,7 +14,7 @@ use crate::coordinator::group_state::Call;
 use crate::coordinator::machine::Token;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
-/// A commit and who waits for its answer.
+/// A waiting commit and the token for its response.
 #[derive(Debug)]
 pub(crate) struct WaitingCommit {
     pub(crate) call: Call<TxnOffsetCommitRequest>,
@@ -22,13 +22,13 @@ pub(crate) struct WaitingCommit {
 }
 
 impl WaitingCommit {
-    /// Lets go of the frame that the request came in.
+    /// Copies the request, which releases its frame.
     pub(crate) fn of(call: Call<TxnOffsetCommitRequest>, token: Token) -> Self {
         let Call { version, client, request } = call;
         Self { call: Call { version, client, request: copy(request) }, token }
     }
 
-    /// Memory that it takes.
+    /// The memory used by the copy.
     pub(crate) fn bytes(&self) -> usize {
         let request = &self.call.request;
         let strings = [&request.transactional_id.0, &request.group_id.0, &request.member_id];
@@ -38,7 +38,7 @@ impl WaitingCommit {
     }
 }
 
-/// Who commits.
+/// The producer id and epoch of a commit.
 pub(crate) fn producer_of(request: &TxnOffsetCommitRequest) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch {
         id: ProducerId::new(request.producer_id.0),
@@ -53,7 +53,7 @@ fn topic_bytes(topic: &TxnOffsetCommitRequestTopic) -> usize {
     size_of::<TxnOffsetCommitRequestTopic>() + partitions + strings
 }
 
-/// The same request with strings of its own. What it does not name is of no use to anybody.
+/// Copies the request into owned strings. Unknown tagged fields are dropped.
 fn copy(request: TxnOffsetCommitRequest) -> TxnOffsetCommitRequest {
     TxnOffsetCommitRequest::default()
         .with_transactional_id(own(&request.transactional_id).into())
@@ -97,7 +97,7 @@ mod tests {
         StrBytes::from_string(text.to_owned())
     }
 
-    /// Every field that a request can have, as it comes out of a frame.
+    /// A request with every field set, decoded from a frame.
     fn in_frame() -> (TxnOffsetCommitRequest, Bytes) {
         let partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(3)
@@ -131,7 +131,7 @@ mod tests {
         let waiting = WaitingCommit::of(call, Token(1));
         assert_eq!(waiting.call.request, request);
         drop(request);
-        assert!(frame.is_unique(), "nothing holds the frame any more");
+        assert!(frame.is_unique(), "the copy must not reference the frame");
         let strings = "id".len() + "group".len() + "member".len() + "instance".len();
         let topic = "topic".len() + "metadata".len();
         let structures = size_of::<WaitingCommit>()

@@ -1,7 +1,7 @@
-//! Commits that wait until the coordinator of transactions says that the shard is part of their transaction.
+//! Transactional commits that await verification by the transaction coordinator (KIP-890).
 //!
-//! Soft state: what waits in a shard that is thrown away is sent away with it. An errand that comes back to another life of
-//! the shard finds nothing, since its number is random.
+//! This is soft state: waiting commits fail when the shard is unloaded. Effect ids are random, so a
+//! result that arrives after a reload matches nothing.
 
 use std::collections::HashMap;
 
@@ -10,46 +10,48 @@ use crate::coordinator::TransactionalId;
 use crate::coordinator::group_state::VerifyTransaction;
 use crate::types::{Marker, ProducerId, TransactionVersion, Uuid};
 
-/// First version whose commit makes the shard part of the transaction (KIP-890).
+/// The first TxnOffsetCommit version that adds the partition to the transaction implicitly
+/// (KIP-890).
 const ADDS_SINCE: i16 = 5;
 
-/// Most bytes of commits that wait in a shard. Some ten thousand of one partition each; a verdict is a matter of milliseconds.
-/// What comes beyond that is refused with COORDINATOR_NOT_AVAILABLE, and its client asks again.
+/// The most memory that waiting commits may use per shard: about ten thousand single-partition
+/// commits, while verification takes milliseconds. Further commits fail with
+/// `COORDINATOR_NOT_AVAILABLE`, which clients retry.
 pub(crate) const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What becomes of a commit that nobody has vouched for.
+/// The result of queueing an unverified commit.
 #[derive(Debug)]
 pub(crate) enum Admission {
-    /// It waits, and this is to be sent out.
+    /// The commit is queued, and the caller must emit this verification request.
     Asks(VerifyTransaction),
-    /// It waits for what was sent out before.
+    /// The commit is queued for a verification that is already in flight.
     Waits,
-    /// It cannot wait.
+    /// The queue is full.
     Full(WaitingCommit),
 }
 
-/// Everything that waits in a shard, by producer.
+/// The verifications in flight in a shard, by producer id.
 #[derive(Debug, Default)]
 pub struct Verifications {
     by_producer: HashMap<ProducerId, Vec<Verification>>,
     waiting_bytes: usize,
 }
 
-/// One errand and what waits for it.
+/// One verification request and the commits that wait for it.
 #[derive(Debug)]
 struct Verification {
     asked: VerifyTransaction,
-    /// In the order in which they came.
+    /// In arrival order.
     waiting: Vec<WaitingCommit>,
 }
 
 impl Verifications {
-    /// Memory that what waits takes.
+    /// The memory used by waiting commits.
     pub fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
 
-    /// Lets a commit wait.
+    /// Queues a commit until its transaction is verified.
     pub(crate) fn wait(
         &mut self,
         waiting: WaitingCommit,
@@ -83,15 +85,16 @@ impl Verifications {
         Admission::Asks(asked)
     }
 
-    /// Takes out what waits for an errand.
+    /// Removes and returns the commits that wait for the given effect.
     pub(crate) fn take(&mut self, producer: ProducerId, errand: Uuid) -> Vec<WaitingCommit> {
         self.take_if(producer, |asked| asked.errand == errand)
     }
 
-    /// Takes out what waits in a transaction that a marker ends.
+    /// Removes and returns the commits whose transaction `marker` may have ended.
     pub(crate) fn take_ended(&mut self, marker: &Marker) -> Vec<WaitingCommit> {
         self.take_if(marker.producer.id, |asked| {
-            // A transaction of version 2 begins in the epoch of the marker that has ended the one before.
+            // Under transaction version 2, the next transaction has the epoch of the previous
+            // marker.
             asked.version == TransactionVersion::V1 || asked.producer != marker.producer
         })
     }

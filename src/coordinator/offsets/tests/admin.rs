@@ -14,7 +14,7 @@ fn offsets_are_deleted_but_for_topics_that_a_member_subscribes_to() {
         assert_eq!(commit(&mut stepper, 9, request), [0]);
     }
     assert_eq!(delete(&mut stepper, "g", "t", &[0, 1]), (0, vec![86, 86]));
-    // The second has none: deleted all the same.
+    // The second partition has no offset, which is not an error.
     assert_eq!(delete(&mut stepper, "g", "u", &[0, 1]), (0, vec![0, 0]));
     assert_eq!(offset(&mut stepper, "g", "t", 0), 5);
     assert_eq!(offset(&mut stepper, "g", "u", 0), -1);
@@ -50,7 +50,7 @@ fn commit_many(stepper: &mut Stepper, group: &str, topic: &str, partitions: i32)
     assert!(commit(stepper, 9, request).iter().all(|code| *code == 0));
 }
 
-/// Records that each turn has written while time passes until nothing happens any more.
+/// Advances the clock until no more records are written. Returns the number written by each turn.
 fn turns(stepper: &mut Stepper) -> Vec<usize> {
     let mut turns = Vec::new();
     loop {
@@ -75,7 +75,7 @@ fn a_large_group_is_deleted_in_several_turns_and_answered_after_the_last() {
     commit_simple(&mut stepper, "other", "t", 0, 5);
     assert_eq!(turns(&mut stepper), [1_000, 500]);
     let Some(GroupReply::DeleteGroup(deleted)) = stepper.take(token) else {
-        panic!("no answer");
+        panic!("no response");
     };
     assert_eq!(deleted.error_code, 0);
     assert_eq!(delete_group(&mut stepper, "g"), 69);
@@ -93,7 +93,7 @@ fn a_member_that_joins_a_large_group_in_between_keeps_it() {
     Member::join(&mut stepper, "g", &["t"]);
     turns(&mut stepper);
     let Some(GroupReply::DeleteGroup(deleted)) = stepper.take(token) else {
-        panic!("no answer");
+        panic!("no response");
     };
     assert_eq!(deleted.error_code, 68);
     assert_eq!(fetch_all(&mut stepper, "g").len(), 1_500);
@@ -111,7 +111,8 @@ fn offsets_of_a_deleted_topic_go_in_several_turns() {
     let before = stepper.log.len();
     stepper.delete_topic("t");
     assert_eq!(stepper.log.len() - before, 1_000);
-    // Another one takes the name in between: what is left belongs to the old one all the same.
+    // The topic is recreated during the deletion. The remaining offsets still belong to the old
+    // topic.
     stepper.topic("t", 900);
     commit_simple(&mut stepper, "a", "t", 0, 9);
     assert_eq!(turns(&mut stepper).len(), 1);
@@ -127,7 +128,7 @@ fn describe(
 ) -> kafka_protocol::messages::describe_groups_response::DescribedGroup {
     let command = GroupCommand::DescribeClassic { version, group: group.into() };
     let GroupReply::DescribeClassic(described) = stepper.ask(command) else {
-        panic!("another reply")
+        panic!("unexpected response type")
     };
     described
 }
@@ -163,7 +164,7 @@ fn each_kind_of_group_is_described_by_its_own_api() {
     let mut describe_new = |group: &str| {
         let command = GroupCommand::DescribeConsumer(group.into());
         let GroupReply::DescribeConsumer(described) = stepper.ask(command) else {
-            panic!("another reply")
+            panic!("unexpected response type")
         };
         (described.error_code, described.error_message.map(|message| message.to_string()))
     };
@@ -177,7 +178,7 @@ fn each_kind_of_group_is_described_by_its_own_api() {
     }
 }
 
-/// A member of the new protocol.
+/// Joins a member of the consumer protocol.
 fn join_new(stepper: &mut Stepper, group: &str) {
     let request = kafka_protocol::messages::ConsumerGroupHeartbeatRequest::default()
         .with_group_id(text(group).into())

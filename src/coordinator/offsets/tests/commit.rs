@@ -55,7 +55,7 @@ fn metadata_over_the_limit_fails_its_partition_only() {
     stepper.topic("t", 3);
     let with =
         |partition, metadata: &str| at(partition, 1).with_committed_metadata(Some(text(metadata)));
-    // Java counts UTF-16 units: the second is four of them in twelve bytes.
+    // Java counts UTF-16 units: the second string has four of them in twelve bytes.
     let partitions =
         vec![with(0, "12345"), with(1, "\u{20ac}\u{20ac}\u{20ac}\u{20ac}"), with(2, "")];
     let request = simple(&stepper, "g", "t", partitions);
@@ -166,7 +166,7 @@ fn offsets_of_a_deleted_topic_go_with_it_also_when_nobody_was_there() {
     assert_eq!(offset(&mut stepper, "h", "gone", 1), -1);
     assert_eq!(stepper.log.compacted().len(), 2);
 
-    // The process ends between the deletion of a topic and the end of its offsets; another topic takes the name.
+    // Crash after the topic is deleted but before its offsets are, and recreate the topic.
     commit_simple(&mut stepper, "g", "gone", 1, 7);
     let log = stepper.log.records();
     stepper.delete_topic("gone");

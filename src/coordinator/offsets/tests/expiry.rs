@@ -1,4 +1,4 @@
-//! When offsets and groups go: retention is a day here, and every hour there is a look.
+//! Expiration of offsets and groups, with a retention of one day and a check interval of one hour.
 
 use super::*;
 
@@ -32,7 +32,7 @@ fn restarts_neither_lengthen_nor_shorten_the_time_that_offsets_have() {
         assert_eq!(offset(&mut stepper, "simple", "t", 0), 1);
         assert_eq!(offset(&mut stepper, "left", "t", 0), 5);
     }
-    // The look after the day is over.
+    // Reach the first check after the retention has passed.
     stepper.advance_ms(HOUR_MS);
     assert_eq!((list(&mut stepper, &[], &[]), stepper.log.compacted().len()), (Vec::new(), 0));
 }
@@ -57,7 +57,7 @@ fn offsets_of_a_group_expire_a_day_after_its_last_member_left() {
     let member = Member::join(&mut stepper, "g", &["t"]);
     let request = member.request(&stepper, 1, "t", 5);
     assert_eq!(commit(&mut stepper, 9, request), [0]);
-    // It stays alive by what it commits.
+    // Commits keep the member's session alive.
     for _ in 0..4 * 3_600 {
         stepper.advance_ms(20_000);
         let request = member.request(&stepper, 1, "t", 6);

@@ -1,4 +1,4 @@
-//! Groups that were used once and left are packed, and behave as before.
+//! Abandoned groups are packed, and behave the same as unpacked ones.
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
@@ -21,7 +21,7 @@ fn heartbeat(stepper: &mut Stepper, group: &str, epoch: i32) -> i32 {
     response.member_epoch
 }
 
-/// Groups `g0`, `g1`, ... are classic, of the consumer protocol and without members, in turn.
+/// Creates empty groups `g0`, `g1`, ..., which are classic, consumer and simple groups in rotation.
 fn abandoned() -> Stepper {
     let mut stepper = stepper();
     stepper.topic("t", 2);
@@ -106,5 +106,5 @@ fn used_once_transactional_producers_take_bounded_memory_of_groups() {
     assert!(stepper.state_bytes() < 5_000 * 48, "{}", stepper.state_bytes());
     let still_open = call(3, transactional::request(open, "g", 0, 6));
     stepper.ask(GroupCommand::CommitInTransaction(still_open));
-    assert!(stepper.errands.is_empty(), "an open transaction is not forgotten");
+    assert!(stepper.errands.is_empty(), "a producer with an open transaction is not evicted");
 }

@@ -1,8 +1,8 @@
-//! What metrics say of offsets.
+//! The metrics of committed offsets.
 
 use super::*;
 
-/// Commits, deletions, expiries.
+/// The numbers of commits, deletions and expirations.
 fn counts(stepper: &Stepper) -> (u64, u64, u64) {
     let metrics = &stepper.machine.metrics;
     let (commits, deletions) = (&metrics.group_offset_commits, &metrics.group_offset_deletions);
@@ -20,11 +20,11 @@ fn offsets_are_counted_when_they_come_and_by_the_way_they_go() {
     assert_eq!(counts(&stepper), (4, 0, 0));
 
     delete(&mut stepper, "g", "t", &[0, 0, 7]);
-    assert_eq!(counts(&stepper), (4, 1, 0), "one of them was there, once");
+    assert_eq!(counts(&stepper), (4, 1, 0), "only the existing offset is counted, once");
     stepper.delete_topic("gone");
     assert_eq!(counts(&stepper), (4, 2, 0));
     stepper.restart();
-    assert_eq!(counts(&stepper), (4, 2, 0), "reading the log back is no event");
+    assert_eq!(counts(&stepper), (4, 2, 0), "replay is not counted");
     stepper.advance_ms(25 * HOUR_MS);
     assert_eq!(counts(&stepper), (4, 2, 2));
 

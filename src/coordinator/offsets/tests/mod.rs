@@ -1,4 +1,4 @@
-//! Committed offsets in a shard under a manual clock.
+//! Tests of committed offsets on a manual clock.
 
 mod admin;
 mod commit;
@@ -59,7 +59,7 @@ fn at(partition: i32, offset: i64) -> OffsetCommitRequestPartition {
         .with_committed_metadata(Some(text("")))
 }
 
-/// A commit of a consumer that is in no group.
+/// A commit from a consumer with manual assignment.
 fn simple(
     stepper: &Stepper,
     group: &str,
@@ -106,7 +106,7 @@ fn fetch_with(
     }
 }
 
-/// What a partition of a group is answered.
+/// The OffsetFetch result for one partition.
 fn fetch(
     stepper: &mut Stepper,
     group: &str,
@@ -145,7 +145,7 @@ fn fetch_all(stepper: &mut Stepper, group: &str) -> Vec<(String, i32, i64)> {
     all
 }
 
-/// The top-level code, and those of the partitions.
+/// Returns the top-level error code and those of the partitions.
 fn delete(stepper: &mut Stepper, group: &str, topic: &str, partitions: &[i32]) -> (i16, Vec<i16>) {
     let partition =
         |index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*index);
@@ -170,11 +170,11 @@ fn delete_group(stepper: &mut Stepper, group: &str) -> i16 {
     }
 }
 
-/// Id, state and type of every group, by id.
+/// The id, state and type of every group, sorted by id.
 fn list(stepper: &mut Stepper, states: &[&str], types: &[&str]) -> Vec<(String, String, String)> {
     let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let command = GroupCommand::List { states: owned(states), types: owned(types) };
-    let GroupReply::List(groups) = stepper.ask(command) else { panic!("another reply") };
+    let GroupReply::List(groups) = stepper.ask(command) else { panic!("unexpected response type") };
     let mut groups: Vec<_> = groups
         .iter()
         .map(|g| (g.group_id.to_string(), g.group_state.to_string(), g.group_type.to_string()))
@@ -183,14 +183,14 @@ fn list(stepper: &mut Stepper, states: &[&str], types: &[&str]) -> Vec<(String, 
     groups
 }
 
-/// A consumer that is alone in its group of the classic protocol. Its generation is 1.
+/// The only member of a classic group, in generation 1.
 struct Member {
     group: &'static str,
     id: String,
 }
 
 impl Member {
-    /// Joins and takes its assignment.
+    /// Joins and syncs.
     fn join(stepper: &mut Stepper, group: &'static str, topics: &[&str]) -> Self {
         let request = JoinGroupRequest::default()
             .with_group_id(text(group).into())
@@ -198,7 +198,7 @@ impl Member {
             .with_rebalance_timeout_ms(60_000)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol(topics)]);
-        // Before version 4 a member is admitted without an id of its own.
+        // Before v4 a member joins without first obtaining an id.
         let reply = stepper.ask(GroupCommand::Join(call(3, request)));
         let GroupReply::Join(joined) = reply else { panic!("{reply:?}") };
         assert_eq!((joined.error_code, joined.generation_id), (0, 1));
@@ -230,7 +230,7 @@ impl Member {
         assert_eq!(left.error_code, 0);
     }
 
-    /// What it sends to commit an offset.
+    /// Builds the member's OffsetCommit request.
     fn request(
         &self,
         stepper: &Stepper,

@@ -1,4 +1,5 @@
-//! Random commits, deletions, restarts and passing time, held against a map.
+//! A property test that compares random commits, deletions, restarts and expiration with a simple
+//! model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,13 +40,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What ought to be there.
+/// The expected state.
 #[derive(Default)]
 struct Model {
     now_ms: u64,
     next_look_ms: u64,
     topics: BTreeSet<usize>,
-    /// Offset and time of commit by group, topic and partition.
+    /// The offset and commit time by group, topic and partition.
     offsets: BTreeMap<(usize, usize, i32), (i64, u64)>,
 }
 
@@ -66,7 +67,7 @@ fn take(stepper: &mut Stepper, model: &mut Model, step: &Step) {
             commit_simple(stepper, GROUPS[group], TOPICS[topic], partition, offset);
             model.offsets.insert((group, topic, partition), (offset, model.now_ms));
         }
-        // Such a request does not reach the shard.
+        // The handler rejects a commit for an unknown topic before it reaches the shard.
         Step::Commit { .. } => {}
         Step::DeleteOffset { group, topic, partition } => {
             let known = model.offsets.keys().any(|(known, _, _)| *known == group);

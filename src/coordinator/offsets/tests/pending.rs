@@ -1,4 +1,5 @@
-//! Offsets of transactions. What is compared here is what the log says, whatever the order in which transactions end.
+//! Pending transactional offsets. Log order decides which commit wins, whatever the order in which
+//! transactions end.
 
 use super::*;
 use crate::coordinator::groups::{Groups, GroupsHard};
@@ -36,7 +37,7 @@ fn plain(offset: i64) -> Entry<GroupRecord> {
     Entry::Record(record(Some(offset)))
 }
 
-/// The offset that counts, and whether it may still change.
+/// Applies the entries, and returns the committed offset and whether it is unstable.
 fn after(entries: &[Entry<GroupRecord>]) -> (Option<i64>, bool) {
     let mut hard = GroupsHard::default();
     entries.iter().for_each(|entry| Groups::apply(&mut hard, entry));
@@ -156,7 +157,7 @@ fn offsets_of_open_transactions_do_not_count_for_another_topic_of_the_same_name(
     }
     let entry = Entry::Pending { producer: ProducerId::new(7), record: offset };
     Groups::apply(&mut stepper.hard, &entry);
-    // Nobody looks between the two.
+    // Delete and recreate the topic without notifying the shard in between.
     Arc::make_mut(&mut stepper.image.topics).clear();
     Arc::make_mut(&mut stepper.image.removed_topics).push_back(id);
     stepper.topic("t", 1);

@@ -8,7 +8,7 @@ use crate::log::test_bytes::from_hex;
 use crate::metadata::Topic;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, Uuid};
 
-/// Replaces `t` in one step, without telling the shard.
+/// Recreates `t` in one step, without notifying the shard.
 fn recreate(stepper: &mut Stepper) {
     let old = Arc::clone(stepper.image.topic("t").expect("a topic"));
     let new = Arc::new(Topic { id: stepper.new_uuid(), ..Topic::clone(&old) });

@@ -1,4 +1,4 @@
-//! Requests whose records would be too large are refused before any of them is built.
+//! Requests whose records would be too large are rejected before any record is built.
 
 use bytes::Bytes;
 use kafka_protocol::messages::SyncGroupRequest;

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit and the ends of transactions. Codes are those of Kafka 4.4.
+//! TxnOffsetCommit and transaction markers. Error codes are those of Kafka 4.4.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TxnOffsetCommitRequest;
@@ -15,7 +15,7 @@ use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Transa
 
 use TransactionVersion::{V1, V2};
 
-/// Before and since version 5 the shard becomes part of a transaction in another way.
+/// API versions and their transaction versions: from v5 on, a commit adds the partition implicitly.
 const VERSIONS: [(i16, TransactionVersion); 2] = [(4, V1), (5, V2)];
 
 pub(super) fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
@@ -33,7 +33,7 @@ fn in_topic(topic: &str, partition: i32, offset: i64) -> TxnOffsetCommitRequestT
         .with_partitions(vec![partition])
 }
 
-/// One offset of topic `t` from who is no member.
+/// A commit of one offset of topic `t` that names no member.
 pub(super) fn request(
     of: ProducerIdAndEpoch,
     group: &str,
@@ -53,7 +53,7 @@ fn send(stepper: &mut Stepper, version: i16, request: TxnOffsetCommitRequest) ->
     stepper.send(GroupCommand::CommitInTransaction(call(version, request)))
 }
 
-/// The codes of the partitions, if it was answered.
+/// The partitions' error codes, if the response has been sent.
 fn answer(stepper: &mut Stepper, token: Token) -> Option<Vec<i16>> {
     match stepper.take(token)? {
         GroupReply::CommitInTransaction(response) => {
@@ -64,7 +64,7 @@ fn answer(stepper: &mut Stepper, token: Token) -> Option<Vec<i16>> {
     }
 }
 
-/// The one errand that was sent out since the last look.
+/// Takes the one verification request emitted since the last call.
 fn asked(stepper: &mut Stepper) -> VerifyTransaction {
     let errands = std::mem::take(&mut stepper.errands);
     let [GroupErrand::VerifyTransaction(asked)] = &errands[..] else { panic!("{errands:?}") };
@@ -81,7 +81,7 @@ fn verdict(
     assert!(matches!(stepper.ask(told), GroupReply::TransactionVerified));
 }
 
-/// A commit that the coordinator of transactions agrees with, if it is asked.
+/// Sends a commit, and accepts its verification request if there is one.
 pub(super) fn commit_in(
     stepper: &mut Stepper,
     version: i16,
@@ -92,7 +92,7 @@ pub(super) fn commit_in(
         let asked = asked(stepper);
         verdict(stepper, &asked, Ok(()));
     }
-    answer(stepper, token).expect("an answer")
+    answer(stepper, token).expect("a response")
 }
 
 pub(super) fn marker(
@@ -129,7 +129,7 @@ fn the_first_commit_of_a_transaction_waits_for_its_coordinator() {
         verdict(&mut stepper, &ask, Ok(()));
         assert_eq!(answer(&mut stepper, token), Some(vec![0]));
         assert!(matches!(stepper.log.entries(), [Write::Pending(by, _)] if *by == p));
-        // From now on the transaction is open here, for every group of the shard.
+        // The transaction is now open in this shard, for all of its groups.
         let token = send(&mut stepper, version, request(p, "other", 1, 6));
         assert_eq!(answer(&mut stepper, token), Some(vec![0]));
         assert!(stepper.errands.is_empty());
@@ -169,14 +169,14 @@ fn commits_that_wait_are_counted_and_bounded() {
     let token = send(&mut stepper, 5, large(2));
     assert_eq!(answer(&mut stepper, token), Some(vec![COORDINATOR_NOT_AVAILABLE]));
     let small = send(&mut stepper, 5, request(p, "g", 2, 6));
-    assert_eq!(answer(&mut stepper, small), None, "there is room for a small one");
+    assert_eq!(answer(&mut stepper, small), None, "a small commit still fits");
     verdict(&mut stepper, &ask, Err(TransactionError::InvalidProducerIdMapping));
     for token in waiting.into_iter().chain([small]) {
         assert_eq!(answer(&mut stepper, token), Some(vec![49]));
     }
     assert_eq!(stepper.state_bytes(), before);
     let token = send(&mut stepper, 5, large(2));
-    assert_eq!(answer(&mut stepper, token), None, "and again for a large one");
+    assert_eq!(answer(&mut stepper, token), None, "a large commit fits again");
 }
 
 #[test]
@@ -239,13 +239,13 @@ fn a_transaction_of_version_2_begins_in_the_epoch_of_the_marker_before() {
     let (mut stepper, p) = (with_topic(), producer(7, 1));
     let token = send(&mut stepper, 5, request(p, "g", 0, 5));
     let ask = asked(&mut stepper);
-    // The end of the transaction in epoch 0.
+    // The marker of the previous transaction, which ran in epoch 0.
     assert_eq!(end(&mut stepper, marker(p, Outcome::Commit, V2)), Ok(()));
     assert_eq!(answer(&mut stepper, token), None);
     verdict(&mut stepper, &ask, Ok(()));
     assert_eq!(answer(&mut stepper, token), Some(vec![0]));
     let late = end(&mut stepper, marker(p, Outcome::Commit, V2));
-    assert_eq!(late, Err(MarkerError::ProducerEpoch), "it would end the next one");
+    assert_eq!(late, Err(MarkerError::ProducerEpoch), "it would end the next transaction");
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn a_zombie_is_fenced_by_the_marker_of_a_raised_epoch_in_every_later_life_of_the
         let token = send(&mut stepper, 4, request(producer(7, 3), "g", 0, 5));
         let fenced = ResponseError::InvalidProducerEpoch.code();
         assert_eq!(answer(&mut stepper, token), Some(vec![fenced]));
-        // The cleaner leaves nothing of the transaction; the log knows its producer nevertheless.
+        // Compaction removes the transaction's records, but the log keeps its producer state.
         stepper.log.clean();
         stepper.restart();
     }
@@ -311,7 +311,7 @@ fn markers_of_older_lives_are_refused() {
     };
     let (fenced, coordinator) =
         (Err(MarkerError::ProducerEpoch), Err(MarkerError::CoordinatorFenced));
-    // Behind a marker of epoch 5 by the coordinator of epoch 3.
+    // After a marker with producer epoch 5 and coordinator epoch 3.
     for (late, taken) in [
         (by(5, 3, V1), Ok(())),
         (by(6, 3, V1), Ok(())),
@@ -355,7 +355,7 @@ fn offsets_count_once_their_transaction_is_committed_across_restarts() {
             let read = fetch(&mut stepper, "g", "t", 0);
             assert_eq!((read.error_code, read.committed_offset), (88, -1));
             assert_eq!(fetch_all(&mut stepper, "g"), [("t".to_owned(), 0, 1)]);
-            // The transaction is still open here: nobody is asked.
+            // The transaction is still open in this shard, so no verification is needed.
             let token = send(&mut stepper, version, request(p, "g", 1, 6));
             assert_eq!(answer(&mut stepper, token), Some(vec![0]));
             let ending = if rules == V1 { p } else { producer(7, 1) };
@@ -440,7 +440,7 @@ fn a_request_of_which_nothing_is_written_opens_no_transaction() {
     let stranger = request(p, "g", 0, 5).with_generation_id(3);
     assert_ne!(commit_in(&mut stepper, 5, stranger), [0]);
     let token = send(&mut stepper, 5, request(p, "g", 0, 5));
-    assert_eq!(answer(&mut stepper, token), None, "asked again");
+    assert_eq!(answer(&mut stepper, token), None, "the commit must be verified again");
 }
 
 #[test]

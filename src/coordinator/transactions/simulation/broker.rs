@@ -1,5 +1,5 @@
-//! The process that the coordinator and the partitions live in: logs that are synced later than they are written, errands
-//! that write markers one after the other, first writes that ask the coordinator.
+//! The simulated broker: a coordinator and partitions whose logs sync with a delay, marker writes
+//! that proceed one partition at a time, and transaction verification.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,24 +17,24 @@ use crate::env::{Random, SeededRandom};
 use crate::types::{TopicPartition, TransactionVersion};
 
 pub(super) struct Broker {
-    /// Counts crashes.
+    /// The number of crashes so far.
     pub(super) life: u64,
     pub(super) partitions: Vec<Partition>,
     stepper: Stepper,
-    /// What a crash cannot take from the coordinator's log.
+    /// The durable length of the coordinator's log.
     synced: usize,
-    /// Who asked the coordinator.
+    /// The sender of each command that the coordinator has not responded to.
     asked: BTreeMap<Token, Asker>,
-    /// What leaves the coordinator when its log is synced up to there.
+    /// Responses and effects, each held until the coordinator's log is synced to the given length.
     held: VecDeque<(usize, Held)>,
-    /// What leaves a partition when its log is synced up to there.
+    /// Produce acknowledgements, each held until its partition is synced to the given length.
     acks: Vec<(usize, usize, Exchange)>,
-    /// Each transactional id has one errand at a time, and perhaps one that waits for that.
+    /// The marker write in progress for each transactional id, with at most one queued after it.
     errands: BTreeMap<TransactionalId, Errand>,
     released: Vec<Released>,
 }
 
-/// An answer on its way to a program.
+/// A response on its way to a producer.
 pub(super) struct Released {
     pub(super) exchange: Exchange,
     pub(super) answer: Answer,
@@ -42,7 +42,7 @@ pub(super) struct Released {
 
 enum Asker {
     Program(Exchange),
-    /// A partition that wants to let a write in.
+    /// A partition that is verifying a write.
     Partition(Exchange, Writing, u64),
 }
 
@@ -53,9 +53,9 @@ enum Held {
 
 struct Errand {
     asked: WriteMarkers,
-    /// How many partitions have their marker.
+    /// The number of partitions whose marker is durable.
     done: usize,
-    /// What the log of the next one must be synced up to: it has its marker.
+    /// If the next partition's marker is written but not synced: the log length to wait for.
     under_way: Option<usize>,
     next: Option<WriteMarkers>,
 }
@@ -84,14 +84,14 @@ impl Broker {
         std::mem::take(&mut self.released)
     }
 
-    /// True if no transaction is open or being ended.
+    /// True if no transaction is ongoing or prepared.
     pub(super) fn is_idle(&self) -> bool {
         let is_idle =
             |state: TransactionState| state != TransactionState::Ongoing && !state.is_ending();
         self.stepper.hard.iter().all(|(_, known)| is_idle(known.state))
     }
 
-    /// A request comes in.
+    /// Handles a request.
     pub(super) fn arrives(&mut self, exchange: Exchange, request: Request, oracle: &Oracle) {
         match request {
             Request::Coordinator(command) => self.ask(Asker::Program(exchange), command),
@@ -136,7 +136,7 @@ impl Broker {
         self.ask(Asker::Partition(exchange, writing, guard), command);
     }
 
-    /// Takes what the coordinator has decided; it depends on all that it has written so far.
+    /// Collects the coordinator's output, which is held until its current log end is durable.
     fn collect(&mut self) {
         let end = self.stepper.log.len();
         let tokens: Vec<_> = self.asked.keys().copied().collect();
@@ -149,7 +149,7 @@ impl Broker {
         self.held.extend(errands);
     }
 
-    /// Syncs some logs, lets go what waited for that, and goes on with errands.
+    /// Syncs some logs, releases what waited for them, and advances marker writes.
     pub(super) fn work(&mut self, random: &SeededRandom, faulty: bool, oracle: &Oracle) {
         let one_in = |odds: u64| random.next_u64().is_multiple_of(odds);
         if one_in(2) {
@@ -171,7 +171,7 @@ impl Broker {
         }
         let ids: Vec<_> = self.errands.keys().cloned().collect();
         for id in ids {
-            // A marker could not be written: tried again later.
+            // Simulate a failed marker write, which is retried later.
             if !(faulty && one_in(5)) {
                 self.go_on(&id, one_in(3));
             }
@@ -208,14 +208,14 @@ impl Broker {
         }
     }
 
-    /// One step of an errand.
+    /// Advances the marker write of `id` by one step.
     fn go_on(&mut self, id: &TransactionalId, reports: bool) {
         let Some(errand) = self.errands.get_mut(id) else { return };
         let WriteMarkers { producer, outcome, version, partitions, .. } = &errand.asked;
         if let Some(partition) = partitions.get(errand.done) {
             let log = &mut self.partitions[number_of(partition)];
             match errand.under_way {
-                // Nobody can have it if it is not taken.
+                // A rejected marker means that a newer epoch has already ended the transaction.
                 None => {
                     log.mark(*producer, *outcome, *version);
                     errand.under_way = Some(log.log.len());
@@ -238,7 +238,7 @@ impl Broker {
         }
     }
 
-    /// The process dies and another one begins: of what was not synced some may be there.
+    /// Crashes and restarts the broker. A random prefix of each log's unsynced entries survives.
     pub(super) fn crash(&mut self, random: &SeededRandom) {
         let survivors = |unsynced: usize| {
             let count = random.next_u64() % (unsynced as u64 + 1);
@@ -259,7 +259,7 @@ impl Broker {
         self.reload();
     }
 
-    /// The coordinator reads its log; what is under way goes on. Who waits for an answer hears nothing.
+    /// Reloads the coordinator while marker writes continue. Pending requests get no response.
     pub(super) fn reload(&mut self) {
         self.asked.clear();
         self.stepper.restart();

@@ -1,14 +1,15 @@
-//! A seeded simulation: one coordinator, a few partitions, and programs that write transactions, some of them rivals for the
-//! same transactional id.
+//! A seeded simulation of one transaction coordinator, a few partitions, and transactional
+//! producers, some of which compete for one transactional id.
 //!
-//! The network loses, delays and repeats. The programs crash; the broker crashes and loses what it had not synced, each log
-//! for itself; the coordinator's shard is thrown away and read again while its errands are under way. What must hold is asked
-//! after every step and over the final logs, see `oracle`.
+//! The network drops, delays and duplicates messages. Producers crash; the broker crashes and loses
+//! unsynced entries, independently in each log; and the coordinator is reloaded while markers are
+//! being written. `oracle` checks the invariants after every step and on the final logs.
 //!
-//! In version 1 a request to the coordinator that is overtaken by a later one of the same producer can end or begin the wrong
-//! transaction: the protocol has no defence (KIP-890 is one), and only the connection keeps order. So does the network here.
+//! Under transaction version 1, a coordinator request that is overtaken by a later one can end or
+//! start the wrong transaction. Only connection order prevents this (KIP-890 fixes it), so the
+//! network keeps those requests in order.
 //!
-//! `HIGHWATER_SEED` repeats one run, `HIGHWATER_SEEDS` says how many are tried.
+//! `HIGHWATER_SEED` repeats one run; `HIGHWATER_SEEDS` sets the number of runs.
 
 mod broker;
 mod oracle;
@@ -25,16 +26,16 @@ use crate::types::{TopicPartition, TransactionVersion};
 
 const PARTITIONS: usize = 4;
 const PROGRAMS: usize = 6;
-/// Fewer than programs: some are rivals.
+/// Fewer than the producers, so that some compete for an id.
 const IDS: usize = 4;
 const TIMEOUT_MS: i32 = 10_000;
-/// Simulated time with faults, and the time after them in which everything must have ended.
+/// The simulated time with faults, and the time after that in which every transaction must end.
 const FAULTS_MS: u64 = 120_000;
 const SETTLING_MS: u64 = 60_000;
-/// After this a program takes a request for lost.
+/// The producers' request timeout.
 const PATIENCE_MS: u64 = 3_000;
 
-/// Which version the programs use.
+/// The transaction versions that the producers use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mix {
     V1,
@@ -72,52 +73,52 @@ struct Simulation {
     oracle: Oracle,
 }
 
-/// A program and its connection.
+/// A producer and its connection.
 struct Running {
     program: Program,
-    /// The request that it waits for.
+    /// The request in flight.
     waits_for: Option<u64>,
     requests: u64,
     stalled_until_ms: u64,
-    /// What was sent last on its connection arrives then; nothing overtakes it.
+    /// The arrival time of the last request on its connection, which later requests cannot precede.
     last_arrival_ms: u64,
 }
 
-/// One request of one life of a program.
+/// Identifies one request of one incarnation of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Exchange {
     life: Life,
     request: u64,
 }
 
-/// A partition as the coordinator knows it.
+/// The topic partition for a partition number.
 fn name_of(partition: usize) -> TopicPartition {
     at("data", i32::try_from(partition).expect("few partitions"))
 }
 
-/// The reverse.
+/// The inverse of [`name_of`].
 fn number_of(partition: &TopicPartition) -> usize {
     usize::try_from(partition.partition.get()).expect("numbered from 0")
 }
 
 enum Event {
-    /// A program looks for something to do.
+    /// A producer may send its next request.
     Tick(usize),
     /// A request reaches the broker.
     Arrives(Exchange, Request),
-    /// An answer reaches the program.
+    /// A response reaches the producer.
     Answered(Exchange, Answer),
-    /// The program gives up waiting, and tries again.
+    /// A request times out and will be retried.
     Patience(Exchange),
-    /// A program dies and starts again.
+    /// A producer crashes and restarts.
     Crash(usize),
-    /// A program stands still.
+    /// A producer pauses.
     Stall(usize),
-    /// The broker dies and starts again.
+    /// The broker crashes and restarts.
     Restart,
-    /// The coordinator throws its state away and reads its log: an append had failed.
+    /// The coordinator is reloaded, as after a failed append.
     Reload,
-    /// The broker of that life goes on with its syncs and errands.
+    /// The given incarnation of the broker syncs logs and writes markers.
     Work(u64),
 }
 
@@ -155,15 +156,15 @@ impl Simulation {
     fn run(mut self) {
         self.run_until(FAULTS_MS);
         self.schedule.faulty = false;
-        // Some programs die for good: what they have begun is ended for them.
+        // Some producers crash permanently, so the coordinator must abort their transactions.
         (0..PROGRAMS).step_by(2).for_each(|index| self.start_anew(index));
         self.broker.crash(&self.schedule.random);
         self.schedule.add_in(0, 10, Event::Work(self.broker.life));
         self.run_until(FAULTS_MS + SETTLING_MS);
         self.oracle.check_end(&self.broker.partitions);
         let committed = self.oracle.transactions.values().filter(|it| it.fate == Fate::Committed);
-        assert!(committed.count() > 50, "too few to prove anything");
-        // Whatever is still known is idle, and so is what a restart makes of it.
+        assert!(committed.count() > 50, "too few transactions committed for a meaningful run");
+        // Every transactional id must be idle, also after a restart.
         self.broker.crash(&self.schedule.random);
         assert!(self.broker.is_idle());
     }
@@ -244,7 +245,7 @@ impl Simulation {
         let at_ms = (self.schedule.now_ms + delay_ms).max(running.last_arrival_ms);
         running.last_arrival_ms = at_ms;
         if !keeps_order && self.schedule.one_in(10) {
-            // It comes again, perhaps when its program is long past it.
+            // Deliver a duplicate, possibly long after the original.
             let spread_ms = if self.schedule.one_in(2) { 100 } else { 2 * PATIENCE_MS };
             self.schedule.add_in(0, spread_ms, Event::Arrives(exchange, request.clone()));
         }
@@ -273,7 +274,7 @@ impl Simulation {
         running.waits_for = None;
     }
 
-    /// Answers leave the broker when what they depend on is durable.
+    /// Transmits the responses whose writes are durable.
     fn release(&mut self) {
         for Released { exchange, answer } in self.broker.released() {
             let begins = matches!(&answer, Answer::Coordinator(TransactionReply::InitProducer(_)));
@@ -292,7 +293,7 @@ impl Simulation {
         }
     }
 
-    /// The program, if it still waits for this request.
+    /// The producer, if it still awaits this request.
     fn waiting(&mut self, exchange: Exchange) -> Option<&mut Running> {
         let running = &mut self.programs[exchange.life.program];
         let waits =
@@ -300,7 +301,7 @@ impl Simulation {
         waits.then_some(running)
     }
 
-    /// One more fault of a random kind, some time from now.
+    /// Schedules the next fault, of a random kind and at a random time.
     fn schedule_next_fault(&mut self) {
         let index = usize::try_from(self.schedule.below(PROGRAMS as u64)).expect("small");
         let event = match self.schedule.below(6) {

@@ -1,4 +1,4 @@
-//! What must hold at every moment, and in the end.
+//! The invariants that the simulation checks after every step and at its end.
 
 use std::collections::HashMap;
 
@@ -6,61 +6,64 @@ use super::partition::{Entry, Partition};
 use super::producer::Life;
 use crate::types::{ProducerId, ProducerIdAndEpoch};
 
-/// What a program knows of the end of one of its transactions.
+/// What a producer knows about the outcome of its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It was told so.
+    /// The commit was acknowledged.
     Committed,
-    /// It was told so, or has never asked for the commit.
+    /// The abort was acknowledged, or the commit was never requested.
     Aborted,
-    /// It has asked for the commit and not heard of it: all or nothing.
+    /// The commit was requested but not acknowledged, so either outcome is valid.
     Unknown,
 }
 
-/// One transaction as its program sees it.
+/// One transaction as its producer sees it.
 #[derive(Debug)]
 pub(super) struct Seen {
     pub(super) fate: Fate,
-    /// Records that were acknowledged, by partition.
+    /// The number of acknowledged records per partition.
     pub(super) written: HashMap<usize, usize>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
-    /// Who was given each producer id and epoch.
+    /// The incarnation that received each producer id and epoch.
     owners: HashMap<ProducerIdAndEpoch, Life>,
-    /// The newest epoch that was given to somebody who began, by producer id.
+    /// The latest epoch returned by InitProducerId, by producer id.
     begun: HashMap<ProducerId, i16>,
     pub(super) transactions: HashMap<u64, Seen>,
 }
 
 impl Oracle {
-    /// An answer tells a program who it is: nobody else was told that.
+    /// Asserts that a producer id and epoch is given to only one incarnation.
     pub(super) fn given(&mut self, producer: ProducerIdAndEpoch, life: Life) {
         let owner = *self.owners.entry(producer).or_insert(life);
         assert_eq!(owner, life, "{producer} was given to {owner:?} and to {life:?}");
-        assert_ne!(producer.epoch.get(), i16::MAX, "nobody could be fenced any more");
+        assert_ne!(producer.epoch.get(), i16::MAX, "the highest epoch is reserved for fencing");
     }
 
-    /// Somebody has begun with this epoch: those before it are fenced from now on.
+    /// Records an initialized epoch, which fences all earlier ones.
     pub(super) fn began(&mut self, producer: ProducerIdAndEpoch) {
         let newest = self.begun.entry(producer.id).or_insert(-1);
         *newest = producer.epoch.get().max(*newest);
     }
 
-    /// A record was appended.
+    /// Asserts that an appended record is not from a fenced epoch.
     pub(super) fn appended(&self, producer: ProducerIdAndEpoch) {
         let newest = self.begun.get(&producer.id).copied().unwrap_or(-1);
         assert!(producer.epoch.get() >= newest, "{producer} writes after epoch {newest} has begun");
     }
 
-    /// When nothing has failed for long: what a consumer finds is what the programs know.
+    /// Asserts that a read_committed consumer sees exactly what the producers were told.
     pub(super) fn check_end(&self, partitions: &[Partition]) {
         let committed: Vec<_> = partitions.iter().map(Partition::committed).collect();
         for (index, partition) in partitions.iter().enumerate() {
             assert!(partition.is_stable(), "partition {index}: a transaction was left open");
             for transaction in committed[index].keys() {
-                assert!(self.transactions.contains_key(transaction), "{transaction} never was");
+                assert!(
+                    self.transactions.contains_key(transaction),
+                    "unknown transaction {transaction}"
+                );
             }
             check_sequences(index, partition);
         }
@@ -80,7 +83,7 @@ impl Oracle {
     }
 }
 
-/// In each epoch a producer's records count up.
+/// Asserts that sequence numbers are contiguous within each producer epoch.
 fn check_sequences(index: usize, partition: &Partition) {
     let mut next: HashMap<ProducerIdAndEpoch, i32> = HashMap::new();
     for entry in &partition.log {

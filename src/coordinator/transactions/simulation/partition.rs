@@ -1,44 +1,44 @@
-//! A partition as far as transactions need one: what `log` and `broker` do, in few words and without their code.
+//! A minimal model of a partition's transactional behaviour, independent of `log` and `broker`.
 
 use std::collections::HashMap;
 
 use crate::coordinator::transactions::test_coordinator::producer;
 use crate::types::{Outcome, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
-/// One record that a producer wants to have written.
+/// One record of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Write {
     pub(super) producer: ProducerIdAndEpoch,
     pub(super) sequence: i32,
-    /// The transaction as its program counts it; no partition knows that.
+    /// The simulation's transaction number, which a real partition would not know.
     pub(super) transaction: u64,
 }
 
-/// What is in the log.
+/// An entry of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Data(Write),
     Marker(ProducerIdAndEpoch, Outcome),
 }
 
-/// What a partition says to a write.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Appended,
-    /// It is there already.
+    /// The record is already in the log.
     Duplicate,
-    /// Its transaction is not open here: the coordinator must be asked, and this be shown.
+    /// The transaction is not open here. Verify it, then retry with this verification guard.
     Join(u64),
-    /// An older epoch.
+    /// The producer epoch is stale.
     Fenced,
-    /// Something is missing before it.
+    /// The sequence number leaves a gap.
     OutOfOrder,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Partition {
     pub(super) log: Vec<Entry>,
-    /// What a crash cannot take away.
+    /// The durable length of the log.
     pub(super) synced: usize,
     producers: HashMap<ProducerId, Known>,
     next_guard: u64,
@@ -54,7 +54,8 @@ struct Known {
 }
 
 impl Partition {
-    /// Appends if nothing speaks against it. `guard` is what was given out with [`Verdict::Join`].
+    /// Validates and appends a record. `guard` comes from an earlier
+    /// [`AppendResult::NeedsVerification`].
     pub(super) fn append(&mut self, write: Write, guard: Option<u64>) -> Verdict {
         let next_guard = &mut self.next_guard;
         let ProducerIdAndEpoch { id, epoch } = write.producer;
@@ -90,7 +91,7 @@ impl Partition {
         Verdict::Appended
     }
 
-    /// Ends a transaction; false if somebody newer was here.
+    /// Writes a marker. Returns false if its epoch is stale.
     pub(super) fn mark(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -111,7 +112,8 @@ impl Partition {
         taken
     }
 
-    /// The process dies: what was not synced may be lost. Guards are.
+    /// Simulates a crash: only `survivors` unsynced entries remain, and all verification guards are
+    /// lost.
     pub(super) fn crash(&mut self, survivors: usize) {
         let log: Vec<_> = self.log.drain(..self.synced + survivors).collect();
         self.log.clear();
@@ -126,7 +128,7 @@ impl Partition {
         self.producers.values().all(|known| !known.is_open)
     }
 
-    /// The transactions that a read_committed consumer finds, each with the number of its records.
+    /// The transactions that a read_committed consumer sees, with their record counts.
     pub(super) fn committed(&self) -> HashMap<u64, usize> {
         let mut open: HashMap<ProducerId, Vec<u64>> = HashMap::new();
         let mut committed = HashMap::new();
@@ -159,7 +161,7 @@ impl Partition {
             is_open: false,
             guard: None,
         });
-        // A marker of the same epoch leaves the sequences as they are.
+        // A marker with the same epoch does not reset the sequence.
         if sequence.is_some() || known.epoch != epoch {
             known.sequence = sequence;
         }
@@ -171,7 +173,9 @@ impl Partition {
 fn the_model_of_a_partition_fences_and_asks() {
     let mut partition = Partition::default();
     let write = |epoch, sequence| Write { producer: producer(1, epoch), sequence, transaction: 1 };
-    let Verdict::Join(guard) = partition.append(write(0, 0), None) else { panic!("asks first") };
+    let Verdict::Join(guard) = partition.append(write(0, 0), None) else {
+        panic!("the first write must be verified")
+    };
     assert_eq!(partition.append(write(0, 0), Some(guard)), Verdict::Appended);
     assert_eq!(partition.append(write(0, 0), None), Verdict::Duplicate);
     assert_eq!(partition.append(write(0, 2), None), Verdict::OutOfOrder);

@@ -1,4 +1,4 @@
-//! A program that writes transactions as the client libraries do: what it may send when, and what it makes of the answers.
+//! A simulated transactional producer that behaves like the client libraries.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,23 +10,23 @@ use crate::coordinator::transactions::test_coordinator::{add, end};
 use crate::env::{Random, SeededRandom};
 use crate::types::{Outcome, ProducerIdAndEpoch, TransactionVersion};
 
-/// One life of a program, from its start to its crash.
+/// One incarnation of a producer, from its start to its crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Life {
     pub(super) program: usize,
     pub(super) number: u64,
 }
 
-/// What a program sends.
+/// A request of a producer.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
-    /// To the coordinator of its transactional id.
+    /// A request to the transaction coordinator.
     Coordinator(TransactionCommand),
-    /// To a partition.
+    /// A produce request.
     Write(Writing),
 }
 
-/// A record and all that comes with it.
+/// A produce request with one record.
 #[derive(Clone, Debug)]
 pub(super) struct Writing {
     pub(super) id: String,
@@ -35,7 +35,7 @@ pub(super) struct Writing {
     pub(super) write: Write,
 }
 
-/// What it hears.
+/// A response to a producer.
 #[derive(Debug)]
 pub(super) enum Answer {
     Coordinator(TransactionReply),
@@ -50,16 +50,17 @@ pub(super) enum WriteError {
     Refused(TransactionError),
 }
 
-/// What it is at.
+/// The state of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// It has to be told who it is.
+    /// Must send InitProducerId.
     Beginning,
     Idle,
-    /// Record by record.
+    /// Sends its records one at a time.
     Writing,
     Ending(Outcome),
-    /// Something went wrong: it aborts, and in version 1 has its epoch raised, because what is under way may still arrive.
+    /// Aborts after an error. A version 1 producer then bumps its epoch, because in-flight writes
+    /// may still arrive.
     Failing,
 }
 
@@ -77,11 +78,11 @@ pub(super) struct Program {
 #[derive(Debug, Default)]
 struct Transaction {
     number: u64,
-    /// Where its records go, in order.
+    /// The partition of each record, in order.
     plan: Vec<usize>,
-    /// How many of them are written.
+    /// The number of acknowledged records.
     done: usize,
-    /// Partitions that the coordinator was told of, in version 1.
+    /// The partitions added with AddPartitionsToTxn, under version 1.
     added: BTreeSet<usize>,
 }
 
@@ -98,7 +99,7 @@ impl Program {
         }
     }
 
-    /// What it sends next. `number` is that of its next transaction; it begins none when it is to stop.
+    /// The next request. `number` identifies a new transaction; none is started if `stops` is set.
     pub(super) fn next(
         &mut self,
         random: &SeededRandom,
@@ -132,7 +133,7 @@ impl Program {
     }
 
     fn plan(&mut self, random: &SeededRandom, number: u64, oracle: &mut Oracle) {
-        // In version 1 what was not begun cannot be ended.
+        // Version 1 cannot end an empty transaction.
         let least = if self.version == TransactionVersion::V1 { 1 } else { 0 };
         let records = least + random.next_u64() % 4;
         let plan = (0..records).map(|_| {
@@ -144,7 +145,7 @@ impl Program {
         self.phase = Phase::Writing;
     }
 
-    /// The next record, or the partition that it goes to, or the end.
+    /// The next AddPartitionsToTxn, produce or EndTxn request.
     fn write(
         &mut self,
         me: ProducerIdAndEpoch,
@@ -153,7 +154,7 @@ impl Program {
     ) -> Request {
         let Transaction { number, plan, done, added } = &self.transaction;
         let Some(partition) = plan.get(*done).copied() else {
-            // Nothing was written: there is nothing to be committed.
+            // An empty transaction can only be aborted.
             let commits = !plan.is_empty() && !random.next_u64().is_multiple_of(4);
             let outcome = if commits { Outcome::Commit } else { Outcome::Abort };
             if commits {
@@ -178,7 +179,7 @@ impl Program {
         Request::Coordinator(end(&self.id, me, outcome, self.version))
     }
 
-    /// Takes an answer in; false if the program has to start anew.
+    /// Handles a response. Returns false if the producer must restart.
     pub(super) fn answered(&mut self, answer: Answer, oracle: &mut Oracle) -> bool {
         match answer {
             Answer::Coordinator(TransactionReply::InitProducer(Ok(me))) => {
@@ -195,7 +196,8 @@ impl Program {
             | Answer::Coordinator(TransactionReply::End(Err(error)))
             | Answer::Written(Err(WriteError::Refused(error))) => return self.refused(error),
             Answer::Written(Ok(())) => self.written(oracle),
-            // Its transaction was aborted: it asks who it is now, unless it has a rival.
+            // The transaction was aborted. Reinitialize, which fails if a competitor has fenced
+            // this producer.
             Answer::Written(Err(WriteError::Fenced)) if self.version == TransactionVersion::V2 => {
                 self.phase = Phase::Beginning;
             }

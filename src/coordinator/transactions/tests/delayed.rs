@@ -1,4 +1,4 @@
-//! Callers that wait for a transaction to end.
+//! Commands that are delayed until a prepared transaction completes.
 
 use super::*;
 
@@ -38,7 +38,7 @@ fn nobody_waits_longer_than_a_second() {
     it.advance_ms(400);
     assert_eq!(it.add_reply(second), Some(Err(E::ConcurrentTransactions)));
     it.write_markers();
-    assert_eq!(it.get("t").state, S::CompleteCommit, "who was sent away has no effect");
+    assert_eq!(it.get("t").state, S::CompleteCommit, "a rejected command has no effect");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What is shown of transactions.
+//! DescribeTransactions, ListTransactions and the snapshot for metrics.
 
 use std::time::Duration;
 
@@ -53,7 +53,11 @@ fn partitions_that_have_their_marker_are_not_shown() {
     it.report(&errand, vec![at("a", 0)]);
     let shown = describe(&mut it, "ended").expect("known");
     assert_eq!((shown.state, shown.partitions.len()), (S::CompleteCommit, 0));
-    assert_eq!(shown.start, Timestamp::new(1_700_000_000_000), "as in Kafka, that of the last");
+    assert_eq!(
+        shown.start,
+        Timestamp::new(1_700_000_000_000),
+        "the start of the last transaction, as in Kafka"
+    );
 }
 
 #[test]
@@ -79,7 +83,7 @@ fn lists_are_filtered() {
     assert_eq!(list(ListFilter { states: vec![S::Ongoing, S::Empty], ..all() }), "idle open");
     assert_eq!(list(ListFilter { states: vec![S::Dead], ..all() }), "");
     assert_eq!(list(ids(&[1000, 1002, 5])), "ended idle");
-    assert_eq!(list(longer(9_999)), "ended idle open", "what was never begun counts as old");
+    assert_eq!(list(longer(9_999)), "ended idle open", "an id without a transaction counts as old");
     assert_eq!(list(longer(10_000)), "idle");
     assert_eq!(list(pattern("^(?:.*e.*)$")), "ended idle open");
     assert_eq!(list(pattern("^(?:o..n)$")), "open");
@@ -91,7 +95,7 @@ fn lists_are_filtered() {
 fn the_overview_has_what_is_open_or_being_ended() {
     let mut it = three();
     let TransactionReply::Overview(mut seen) = it.ask(TransactionCommand::Overview) else {
-        panic!("answers are named as their commands");
+        panic!("unexpected response type");
     };
     seen.sort_by_key(|one| one.id.as_str().to_owned());
     let states: Vec<_> = seen.iter().map(|one| (one.id.as_str(), one.state)).collect();

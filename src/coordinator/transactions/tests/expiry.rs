@@ -1,4 +1,4 @@
-//! What takes too long, and what is not used any more.
+//! Transaction timeouts and the expiration of transactional ids.
 
 use super::*;
 use crate::observe::AbortCause;
@@ -19,7 +19,11 @@ fn a_transaction_is_aborted_at_its_time_and_its_producer_fenced() {
         it.add("t", me, &[at("a", 1)], V1).expect("open");
         assert_eq!(it.get("t").state, S::Ongoing);
         it.advance_ms(1);
-        assert_eq!(it.get("t").state, S::PrepareAbort, "from the first partition on");
+        assert_eq!(
+            it.get("t").state,
+            S::PrepareAbort,
+            "the timeout starts with the first partition"
+        );
         assert_eq!(it.get("t").producer, producer(1000, 1));
         assert_eq!(it.errands[0].producer, producer(1000, 1));
         it.write_markers();
@@ -28,7 +32,7 @@ fn a_transaction_is_aborted_at_its_time_and_its_producer_fenced() {
     }
 }
 
-/// In version 2 of the cluster the time-out is to the producer what its own abort would have been (Kafka).
+/// With `transaction.version` 2, a timeout looks to the producer like its own abort, as in Kafka.
 #[test]
 fn a_producer_of_version_2_hears_of_the_abort() {
     let (mut it, me) = open(2);
@@ -49,7 +53,7 @@ fn a_transaction_that_ended_in_time_is_left_alone() {
     it.write_markers();
     it.add("t", me, &[at("a", 0)], V1).expect("complete");
     it.advance_ms(59_999);
-    assert_eq!(it.get("t").state, S::Ongoing, "the next one has its own time");
+    assert_eq!(it.get("t").state, S::Ongoing, "the next transaction has its own timeout");
     it.advance_ms(1);
     assert_eq!(it.get("t").state, S::PrepareAbort);
 }
@@ -84,7 +88,7 @@ fn a_clock_that_was_set_back_gives_more_time_and_no_less() {
     assert_eq!(it.get("t").state, S::PrepareAbort);
 }
 
-/// A Kafka with two-phase commit (KIP-939) has left it so.
+/// Such a transaction is left by a Kafka broker with two-phase commit (KIP-939).
 #[test]
 fn a_transaction_without_a_time_limit_stays_open() {
     let mut it = Stepper::new(2);
@@ -107,7 +111,11 @@ fn a_transactional_id_that_is_not_used_is_forgotten() {
         it.restart();
         assert!(it.hard.get("t").is_none());
         assert_eq!(it.metrics.transactional_ids_expired.get(), 1);
-        assert_eq!(it.init("t", Some(producer(1000, 5))), Ok(producer(1000, 0)), "it begins anew");
+        assert_eq!(
+            it.init("t", Some(producer(1000, 5))),
+            Ok(producer(1000, 0)),
+            "the id is initialized again"
+        );
     }
 }
 
@@ -131,7 +139,7 @@ fn many_transactional_ids_are_forgotten_in_parts() {
     it.advance_ms(604_800_000);
     let mut largest = 0;
     let mut written = it.log.len();
-    // Each round before this one took some milliseconds.
+    // Each earlier round took a few milliseconds, which delays this one.
     for _ in 0..1_000 {
         it.advance_ms(1);
         largest = largest.max(it.log.len() - written);

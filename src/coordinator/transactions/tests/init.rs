@@ -1,4 +1,4 @@
-//! Producers that begin and return.
+//! InitProducerId.
 
 use super::*;
 
@@ -67,7 +67,7 @@ fn a_producer_that_returns_as_itself_may_ask_again() {
     let first = it.init("t", None).expect("new");
     let second = producer(1000, 1);
     assert_eq!(it.init("t", Some(first)), Ok(second));
-    assert_eq!(it.init("t", Some(first)), Ok(second), "the answer may have been lost");
+    assert_eq!(it.init("t", Some(first)), Ok(second), "a retry gets the same response");
     assert_eq!(it.init("t", Some(second)), Ok(producer(1000, 2)));
     assert_eq!(it.init("t", Some(first)), Err(E::ProducerFenced));
 }
@@ -88,7 +88,7 @@ fn the_timeout_is_that_of_the_last_life() {
     assert_eq!(it.get("t").timeout_ms, 7_000);
 }
 
-/// Kafka aborts the transaction of the producer that is alive before it looks at the epoch of the one that asks.
+/// Kafka aborts the live producer's transaction before it checks the requester's epoch.
 #[test]
 fn a_fenced_producer_cannot_have_the_open_transaction_aborted() {
     let mut it = Stepper::new(2);
@@ -100,7 +100,8 @@ fn a_fenced_producer_cannot_have_the_open_transaction_aborted() {
     assert_eq!(it.end("t", me, Commit, V1), Ok(me));
 }
 
-/// The abort by the coordinator raises the epoch in version 2, which is what the producer itself would be given.
+/// Under version 2 the coordinator's abort bumps the epoch, and the producer receives that same
+/// epoch.
 #[test]
 fn a_producer_that_returns_with_its_transaction_open_goes_on_after_the_abort() {
     let mut it = Stepper::new(2);
@@ -120,8 +121,8 @@ fn who_was_last_is_known_after_a_restart_where_the_log_tells() {
     let second = it.end("t", first, Commit, V2).expect("open");
     it.write_markers();
     it.restart();
-    assert_eq!(it.init("t", Some(first)), Ok(second), "the answer to its EndTxn was lost");
-    // As in Kafka: the record of a new life does not say whose epoch was raised.
+    assert_eq!(it.init("t", Some(first)), Ok(second), "the EndTxn response was lost");
+    // As in Kafka, the record of InitProducerId does not store the previous epoch.
     it.restart();
     assert_eq!(it.init("t", Some(first)), Err(E::ProducerFenced));
     assert_eq!(it.init("t", Some(second)), Ok(producer(1000, 2)));

@@ -1,4 +1,4 @@
-//! Whole lives of transactions.
+//! Complete transactions, from InitProducerId to the last marker.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn a_transaction_of_version_1_keeps_the_epoch() {
         it.write_markers();
         let state = if outcome == Commit { S::CompleteCommit } else { S::CompleteAbort };
         assert_eq!((it.get("t").state, it.get("t").producer), (state, me));
-        assert_eq!(it.end("t", me, outcome, V1), Ok(me), "the answer may have been lost");
+        assert_eq!(it.end("t", me, outcome, V1), Ok(me), "a retry gets the same response");
     }
 }
 
@@ -28,9 +28,9 @@ fn every_end_of_a_transaction_of_version_2_raises_the_epoch() {
     it.add("t", first, &[at("a", 0)], V2).expect("idle");
     let second = producer(1000, 1);
     assert_eq!(it.end("t", first, Commit, V2), Ok(second));
-    assert_eq!(it.errands[0].producer, second, "the marker fences what is late");
+    assert_eq!(it.errands[0].producer, second, "the marker fences late writes");
     it.write_markers();
-    assert_eq!(it.end("t", first, Commit, V2), Ok(second), "the answer may have been lost");
+    assert_eq!(it.end("t", first, Commit, V2), Ok(second), "a retry gets the same response");
     it.add("t", second, &[at("a", 1)], V2).expect("complete");
     assert_eq!(it.end("t", second, Abort, V2), Ok(producer(1000, 2)));
     it.write_markers();

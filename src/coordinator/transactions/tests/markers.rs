@@ -1,4 +1,4 @@
-//! Markers, and what a restart makes of transactions that were being ended.
+//! Marker writes, and the recovery of prepared transactions after a restart.
 
 use super::*;
 
@@ -21,7 +21,7 @@ fn a_transaction_has_ended_when_its_last_marker_is_written() {
     assert_eq!(it.get("t").state, S::CompleteCommit);
     let records = it.log.len();
     it.report(&errand, errand.partitions.clone());
-    assert_eq!(it.log.len(), records, "a report that comes twice changes nothing");
+    assert_eq!(it.log.len(), records, "a duplicate result changes nothing");
 }
 
 #[test]
@@ -53,9 +53,9 @@ fn what_is_prepared_is_sent_out_again_after_a_restart_with_the_same_outcome() {
                 before.producer
             );
             assert_eq!((again.outcome, again.version), (outcome, version));
-            assert_eq!(again.partitions, before.partitions, "whatever was reported before");
+            assert_eq!(again.partitions, before.partitions, "all markers are written again");
             it.report(&before, before.partitions.clone());
-            assert!(it.get("t").state.is_ending(), "the first errand may still be under way");
+            assert!(it.get("t").state.is_ending(), "the result of the stale effect is ignored");
             it.write_markers();
             assert_eq!(it.get("t").state, state);
         }
@@ -80,7 +80,7 @@ fn what_was_prepared_without_partitions_ends_when_it_is_read() {
     assert!(it.errands.is_empty());
 }
 
-/// The producer cannot know whether anything was begun.
+/// The producer cannot always know whether a transaction was started.
 #[test]
 fn an_abort_of_nothing_in_version_2_raises_the_epoch_at_once() {
     let mut it = Stepper::new(2);
@@ -89,8 +89,8 @@ fn an_abort_of_nothing_in_version_2_raises_the_epoch_at_once() {
     assert_eq!(it.end("t", me, Abort, V2), Ok(next));
     assert_eq!((it.get("t").state, it.get("t").producer), (S::CompleteAbort, next));
     assert!(it.errands.is_empty());
-    assert_ne!(it.get("t").start, Timestamp::NONE, "Kafka wants one");
-    assert_eq!(it.end("t", me, Abort, V2), Ok(next), "the answer may have been lost");
+    assert_ne!(it.get("t").start, Timestamp::NONE, "Kafka requires a start time");
+    assert_eq!(it.end("t", me, Abort, V2), Ok(next), "a retry gets the same response");
     assert_eq!(it.end("t", next, Abort, V2), Ok(producer(1000, 2)));
 }
 

@@ -1,4 +1,4 @@
-//! A shard of transactions, step by step.
+//! Tests of the transaction coordinator on a manual clock.
 
 mod delayed;
 mod describe;
@@ -24,7 +24,7 @@ use crate::types::{ProducerEpoch, ProducerIdAndEpoch, Timestamp};
 type E = TransactionError;
 type S = TransactionState;
 
-/// A transactional id of producer 1000 with epoch 5, in some state.
+/// The metadata of producer 1000 with epoch 5, in the given state.
 fn known(state: S, version: TransactionVersion) -> Transaction {
     let has_begun = !matches!(state, S::Empty);
     let has_partitions = state == S::Ongoing || state.is_ending();

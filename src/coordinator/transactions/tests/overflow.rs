@@ -1,4 +1,5 @@
-//! Epochs that are used up. 32,767 is never given to a producer, so that every one can be fenced.
+//! Producer epoch exhaustion. Epoch 32,767 is never given to a producer, so that every producer can
+//! be fenced.
 
 use super::*;
 
@@ -24,13 +25,13 @@ fn who_had_the_last_epoch_may_ask_again_for_its_new_id() {
     let mut it = with_epoch(S::CompleteAbort, V1, LAST);
     let me = producer(1, LAST);
     assert_eq!(it.init("t", Some(me)), Ok(producer(1000, 0)));
-    assert_eq!(it.init("t", Some(me)), Ok(producer(1000, 0)), "the answer may have been lost");
-    // A rival is given the next epoch: from now on the one before is fenced.
+    assert_eq!(it.init("t", Some(me)), Ok(producer(1000, 0)), "a retry gets the same response");
+    // A competing producer gets the next epoch, which fences the previous one.
     assert_eq!(it.init("t", None), Ok(producer(1000, 1)));
     assert_eq!(it.init("t", Some(me)), Err(E::ProducerFenced));
 }
 
-/// Kafka answers UNKNOWN_SERVER_ERROR here: it would raise an epoch that is used up.
+/// Kafka returns UNKNOWN_SERVER_ERROR here, because it tries to bump an exhausted epoch.
 #[test]
 fn who_was_given_the_last_epoch_may_ask_again_for_it() {
     let mut it = with_epoch(S::Empty, V1, LAST - 1);
@@ -95,8 +96,8 @@ fn a_restart_between_the_last_epoch_and_the_new_id_changes_nothing() {
     assert_eq!((it.get("t").state, it.get("t").producer), (S::CompleteCommit, next));
 }
 
-/// Kafka raises the epoch beyond the last one when it aborts such a transaction by itself, and gives that to a producer which
-/// repeats its EndTxn.
+/// When Kafka aborts such a transaction, it bumps the epoch to the reserved value and returns that
+/// to a producer that retries EndTxn.
 #[test]
 fn a_timeout_in_the_last_epoch_never_gives_the_highest_one_away() {
     let mut it = with_epoch(S::Ongoing, V2, LAST);
@@ -106,7 +107,7 @@ fn a_timeout_in_the_last_epoch_never_gives_the_highest_one_away() {
     assert_eq!(it.end("t", producer(1, LAST), Abort, V2), Ok(producer(1000, 0)));
 }
 
-/// As such a Kafka has left it.
+/// Kafka can leave a transactional id in this state.
 #[test]
 fn the_highest_epoch_is_never_raised_nor_given_away() {
     let mut it = with_epoch(S::CompleteAbort, V2, i16::MAX);
@@ -127,7 +128,7 @@ fn without_a_producer_id_at_hand_the_last_end_is_tried_again() {
     assert_eq!(it.end("t", producer(1, LAST), Commit, V2), Err(E::NotAvailable));
     assert_eq!(it.get("t").state, S::Ongoing);
     it.advance_ms(60_000);
-    assert_eq!(it.get("t").state, S::Ongoing, "the time-out needs one too");
+    assert_eq!(it.get("t").state, S::Ongoing, "the timeout abort also needs a new id");
     it.ids.leave(1);
     it.advance_ms(1_000);
     assert_eq!(it.get("t").state, S::PrepareAbort);

@@ -1,4 +1,4 @@
-//! Against records that Apache Kafka wrote, and what it says they are.
+//! Tests against records that Apache Kafka wrote, and Kafka's own decoding of them.
 
 use std::io::Read;
 
@@ -71,7 +71,7 @@ fn what_kafka_wrote_is_read_as_kafka_reads_it() {
         let data = &golden.line["data"];
         let version = if format == ValueFormat::V0 { 0 } else { 1 };
         assert_eq!(golden.line["version"], json!(version));
-        // What has its default is not printed.
+        // Kafka omits fields that have their default.
         let number =
             |field: &str, default: i64| data.get(field).map_or(Some(default), Value::as_i64);
         assert_eq!(Some(transaction.producer.id.get()), number("producerId", 0));
@@ -100,7 +100,7 @@ fn what_is_written_is_kafkas_to_the_byte() {
     for golden in Golden::all().into_iter().filter(Golden::is_written) {
         let written = encode(&golden.decode());
         assert_eq!(written.key, golden.key);
-        // Nothing writes that: its rules are those of version 0.
+        // Client transaction version 1 behaves like 0 and is never written here.
         if golden.line["data"]["clientTransactionVersion"] == json!(1) {
             continue;
         }
@@ -135,7 +135,7 @@ fn a_state_that_is_never_written_is_refused() {
     assert!(!never.is_empty());
     for golden in never {
         let error = decode(&golden.key, golden.value.as_deref()).expect_err("Dead or fencing");
-        assert!(error.to_string().ends_with("is no state that is written"), "{error}");
+        assert!(error.to_string().contains("invalid transaction state"), "{error}");
     }
 }
 
@@ -160,10 +160,10 @@ fn the_cluster_decides_how_values_are_written() {
     assert_eq!(version_of(1, V1), 1);
     assert_eq!(version_of(2, V1), 1);
     assert_eq!(version_of(2, V2), 1);
-    assert_eq!(version_of(0, V2), 1, "the older one would lose the rules");
+    assert_eq!(version_of(0, V2), 1, "format 0 cannot store the transaction version");
 }
 
-/// Kafka's own producers in a directory of 4.4, replayed: a commit, an abort, a fencing.
+/// Replays what Kafka's own producers did in a Kafka 4.4 directory: a commit and an abort.
 #[test]
 fn records_follow_each_other_as_kafkas_do() {
     let mut it = Stepper::new(2);
@@ -188,7 +188,7 @@ fn records_follow_each_other_as_kafkas_do() {
     assert_eq!(ours, kafkas);
 }
 
-/// What a run of Kafka and one of the stepper have in common: not ids, times and the time-out.
+/// Normalizes the fields that differ between runs: producer ids, timestamps and the timeout.
 fn without_run(key: &[u8], value: Option<&[u8]>) -> Vec<u8> {
     let mut record = decode(key, value).expect("valid").expect("a known type");
     let (transaction, _) = record.value.as_mut().expect("no tombstone");

@@ -10,7 +10,7 @@ fn create(it: &mut Stepper, name: &str) {
     Arc::make_mut(&mut it.image.topics).insert(name, Arc::new(topic));
 }
 
-/// The partitions that get a marker if `t` is replaced and then `afterwards` happens.
+/// The partitions that get a marker if `t` is recreated and then `afterwards` runs.
 fn marked(
     is_restarted: bool,
     afterwards: impl FnOnce(&mut Stepper, ProducerIdAndEpoch),
@@ -51,5 +51,5 @@ fn a_partition_of_the_new_topic_that_the_producer_uses_gets_its_marker() {
 #[test]
 fn without_verification_every_partition_gets_its_marker() {
     let all = marked(false, |it, _| it.machine.topic_ids.writes_are_verified = Arc::new(|| false));
-    assert_eq!(all.len(), 3, "the producer may have written to the new topic unseen");
+    assert_eq!(all.len(), 3, "the producer may have written to the new topic unverified");
 }

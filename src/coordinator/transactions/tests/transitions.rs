@@ -1,12 +1,14 @@
-//! Every state against every request, as the tables in Kafka's `TransactionCoordinator` and `TransactionState` have it.
+//! Every request in every state, following the tables in Kafka's `TransactionCoordinator` and
+//! `TransactionState`.
 //!
-//! The transactional id has producer 1000 with epoch 5. Who asks: `current` is that one, `before` has epoch 4, `older` 3, `newer`
-//! 6, `other` another producer id. What comes of it: a state, `done` for success without a change, `waits` where Kafka sends the
-//! producer away with CONCURRENT_TRANSACTIONS because markers are being written, or an error.
+//! The transactional id has producer 1000 with epoch 5. The second column is the requester:
+//! `current` is that producer, `before` has epoch 4, `older` 3, `newer` 6, and `other` has a
+//! different producer id. A result is the next state, an error, `done` for success without a
+//! change, or `waits` where the request is delayed (Kafka returns CONCURRENT_TRANSACTIONS).
 
 use super::*;
 
-/// EndTxn of version 1: to commit, to abort.
+/// EndTxn under version 1. Columns: commit, abort.
 const END_V1: &str = "
     Empty           current  InvalidState    InvalidState
     Ongoing         current  PrepareCommit   PrepareAbort
@@ -20,7 +22,7 @@ const END_V1: &str = "
     any             other    InvalidProducerIdMapping  InvalidProducerIdMapping
 ";
 
-/// EndTxn of version 2. What is aborted without partitions has ended at once.
+/// EndTxn under version 2. An abort without partitions completes immediately.
 const END_V2: &str = "
     Empty           current  InvalidState    CompleteAbort
     Ongoing         current  PrepareCommit   PrepareAbort
@@ -39,7 +41,7 @@ const END_V2: &str = "
     any             other    InvalidProducerIdMapping  InvalidProducerIdMapping
 ";
 
-/// AddPartitionsToTxn with a partition that is new, with one that is part of the transaction.
+/// AddPartitionsToTxn. Columns: a new partition, a partition already in the transaction.
 const ADD: &str = "
     Empty           current  Ongoing  Ongoing
     Ongoing         current  Ongoing  done
@@ -52,7 +54,7 @@ const ADD: &str = "
     any             other    InvalidProducerIdMapping  InvalidProducerIdMapping
 ";
 
-/// The first write of version 1 to a partition that is no part of the transaction, to one that is.
+/// Verification under version 1. Columns: a partition outside the transaction, one inside it.
 const VERIFY: &str = "
     Empty           current  Abortable  Abortable
     Ongoing         current  Abortable  done
@@ -65,8 +67,9 @@ const VERIFY: &str = "
     any             other    InvalidProducerIdMapping  InvalidProducerIdMapping
 ";
 
-/// InitProducerId of somebody new, of who says who it is. An idle producer is given its next epoch. The epoch before the
-/// current one asks again where it is known to be its own (see `init`), which it is not here.
+/// InitProducerId. Columns: without and with a current producer id and epoch. An idle producer gets
+/// its next epoch. The previous epoch counts as a retry only if that producer bumped it (see the
+/// `init` tests), which is not the case here.
 const INIT: &str = "
     Empty           current  Empty           Empty
     Ongoing         current  waits           waits
@@ -99,7 +102,7 @@ fn who(name: &str) -> ProducerIdAndEpoch {
     }
 }
 
-/// Sends what `ask` makes of who asks and of the column, from every row's state, and compares what comes of it.
+/// For each row and column, sends the command that `build` returns and compares the result.
 fn check(
     table: &str,
     version: TransactionVersion,
