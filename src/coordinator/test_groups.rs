@@ -9,6 +9,7 @@ use super::groups::{GroupErrand, GroupSettings, Groups};
 use super::machine::{KeyValue, Machine};
 use super::test_shard::Stepped;
 use crate::metadata::{Image, PartitionState, Topic};
+use crate::types::error_code::ErrorCode;
 use crate::types::{BrokerId, LeaderEpoch, TopicId, TopicName};
 
 /// A group coordinator shard under test.
@@ -98,4 +99,9 @@ pub(super) fn partition() -> PartitionState {
         eligible_leader_replicas: Vec::new(),
         last_known_elr: Vec::new(),
     }
+}
+
+/// The error that a response's error code stands for, or `None` for success.
+pub(super) fn error_of(code: i16) -> Option<ErrorCode> {
+    Some(ErrorCode::from_number(code).expect("a known error code")).filter(|code| code.is_error())
 }

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
 use super::context::GroupStep;
 use crate::coordinator::group_state::classic::group::{
     CONSUMER_PROTOCOL_TYPE, ClassicGroup, State,
@@ -11,6 +9,7 @@ use crate::coordinator::group_state::classic::group::{
 use crate::coordinator::group_state::classic::member::Member;
 use crate::coordinator::group_state::{GroupTurn, Groups};
 use crate::coordinator::{GroupId, MemberId};
+use crate::types::error_code::ErrorCode;
 
 /// Removes a classic group so that a consumer group can replace it. Pending JoinGroup and SyncGroup
 /// requests fail with `REBALANCE_IN_PROGRESS`, timers are cancelled and the tombstone is written.
@@ -21,7 +20,7 @@ pub(in crate::coordinator) fn end(
     group: &GroupId,
 ) -> Option<ClassicGroup> {
     let mut step = super::find(shard, turn, group.as_str())?;
-    step.end_all_waits(ResponseError::RebalanceInProgress);
+    step.end_all_waits(ErrorCode::RebalanceInProgress);
     step.cancel_all_timers();
     step.write_tombstone();
     shard.classic.remove(group)

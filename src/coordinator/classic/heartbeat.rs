@@ -1,25 +1,25 @@
 //! Heartbeat v0 to v4 (Kafka's `classicGroupHeartbeat`), and session expiration.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::HeartbeatRequest;
 
 use super::context::GroupStep;
 use crate::coordinator::MemberId;
 use crate::coordinator::group_state::classic::group::State;
+use crate::types::error_code::ErrorCode;
 
 impl GroupStep<'_, '_> {
     /// Renews the member's session. Fails with `REBALANCE_IN_PROGRESS` if the member must rejoin.
-    pub(super) fn heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ResponseError> {
+    pub(super) fn heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         let instance = request.group_instance_id.as_deref();
         let id = self.group.check_member(&request.member_id, instance)?;
         if request.generation_id != self.group.generation {
-            return Err(ResponseError::IllegalGeneration);
+            return Err(ErrorCode::IllegalGeneration);
         }
         self.touch(&id);
         match self.group.state {
-            State::PreparingRebalance => Err(ResponseError::RebalanceInProgress),
+            State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
             State::CompletingRebalance | State::Stable => Ok(()),
-            State::Empty => Err(ResponseError::UnknownMemberId),
+            State::Empty => Err(ErrorCode::UnknownMemberId),
         }
     }
 

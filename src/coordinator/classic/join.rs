@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
 
 use super::context::GroupStep;
@@ -14,6 +13,7 @@ use crate::coordinator::group_state::classic::member::{Member, Protocols, Waitin
 use crate::coordinator::group_state::{Call, ClassicTimer, Client, GroupReply};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{InstanceId, MemberId};
+use crate::types::error_code::ErrorCode;
 
 /// From this version on, a new dynamic member first receives a member id and then joins with it
 /// (KIP-394).
@@ -85,11 +85,11 @@ impl GroupStep<'_, '_> {
         if !self.has_room_for(&joining.member_id) {
             // This also evicts an existing member if the group exceeds `group.max.size`.
             self.remove(&joining.member_id);
-            let error = ResponseError::GroupMaxSizeReached;
+            let error = ErrorCode::GroupMaxSizeReached;
             self.turn.answer(joining.token, responses::join_refused("", error));
             self.complete_join_if_all_have();
         } else if !self.group.supports(&joining.protocol_type, &joining.protocols) {
-            let error = ResponseError::InconsistentGroupProtocol;
+            let error = ErrorCode::InconsistentGroupProtocol;
             self.turn.answer(joining.token, responses::join_refused(refused, error));
         } else if joining.is_unknown() {
             self.join_unknown(joining);
@@ -113,7 +113,7 @@ impl GroupStep<'_, '_> {
             None if joining.instance.is_some() => self.add_member(joining, id),
             None if joining.version < KNOWN_ID_SINCE => self.add_member(joining, id),
             None => {
-                let error = ResponseError::MemberIdRequired;
+                let error = ErrorCode::MemberIdRequired;
                 self.turn.answer(joining.token, responses::join_refused(id.as_str(), error));
                 self.set_timer(ClassicTimer::Pending(id.clone()), joining.session_timeout_ms);
                 if let Some(oldest) = self.group.add_pending(id) {
@@ -128,7 +128,7 @@ impl GroupStep<'_, '_> {
         if joining.instance.is_some() {
             // Static members are never pending, so no valid client sends this. Kafka returns the
             // same error.
-            let error = ResponseError::UnknownServerError;
+            let error = ErrorCode::UnknownServerError;
             self.turn.answer(joining.token, responses::join_refused("", error));
             return;
         }
@@ -158,7 +158,7 @@ impl GroupStep<'_, '_> {
                 self.rebalance(&joining.reason);
             }
             State::Empty => {
-                let error = ResponseError::UnknownMemberId;
+                let error = ErrorCode::UnknownMemberId;
                 self.turn.answer(joining.token, responses::join_refused(id.as_str(), error));
             }
         }
@@ -184,7 +184,7 @@ impl GroupStep<'_, '_> {
         }
         // Fail an earlier request of the same member, whose connection is probably closed.
         let before = self.group.set_waiting(id, Waiting::Join(joining.token));
-        self.refuse(id, before, ResponseError::RebalanceInProgress);
+        self.refuse(id, before, ErrorCode::RebalanceInProgress);
     }
 
     fn repeat_answer(&mut self, token: Token, id: &MemberId) {

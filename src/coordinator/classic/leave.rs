@@ -1,7 +1,6 @@
 //! LeaveGroup v0 to v5 (Kafka's `classicGroupLeave`). From v3 on, a request can remove several
 //! members.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -10,6 +9,7 @@ use super::context::GroupStep;
 use super::responses;
 use crate::coordinator::group_state::classic::group::State;
 use crate::coordinator::group_state::{Call, GroupReply};
+use crate::types::error_code::ErrorCode;
 
 /// The first version with a list of members in the request and response.
 const MEMBERS_SINCE: i16 = 3;
@@ -26,7 +26,7 @@ pub(in crate::coordinator) fn leaving(call: &Call<LeaveGroupRequest>) -> Vec<Mem
 pub(in crate::coordinator) fn left(
     version: i16,
     members: &[MemberIdentity],
-    mut outcome: impl FnMut(&MemberIdentity) -> Result<(), ResponseError>,
+    mut outcome: impl FnMut(&MemberIdentity) -> Result<(), ErrorCode>,
 ) -> GroupReply {
     let described = members.iter().map(|member| {
         MemberResponse::default()
@@ -65,12 +65,12 @@ impl GroupStep<'_, '_> {
         answer
     }
 
-    fn leave_one(&mut self, member: &MemberIdentity) -> Result<(), ResponseError> {
+    fn leave_one(&mut self, member: &MemberIdentity) -> Result<(), ErrorCode> {
         let instance = member.group_instance_id.as_deref();
         if member.member_id.is_empty() {
             // An admin client removes a static member by its instance id alone.
             let known = instance.and_then(|instance| self.group.static_member(instance)).cloned();
-            self.remove(&known.ok_or(ResponseError::UnknownMemberId)?);
+            self.remove(&known.ok_or(ErrorCode::UnknownMemberId)?);
             return Ok(());
         }
         let pending = self.group.pending.get(&member.member_id).cloned();

@@ -53,7 +53,6 @@ pub(super) use offsets::{
 };
 pub(super) use persist::{apply, loaded};
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
 };
@@ -64,6 +63,7 @@ use super::GroupId;
 use super::group_state::classic::group::ClassicGroup;
 use super::group_state::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
 use super::machine::Token;
+use crate::types::error_code::ErrorCode;
 
 /// Handles JoinGroup for a group that is not a consumer group. The response may be sent in a later
 /// turn.
@@ -119,8 +119,8 @@ pub(super) fn leave(
     let leaving = leave::leaving(&call);
     let answer = match find_known(shard, turn, &call.request.group_id) {
         Ok(mut step) => step.leave(call.version, &leaving),
-        Err(error @ ResponseError::InvalidGroupId) => {
-            GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.code()))
+        Err(error @ ErrorCode::InvalidGroupId) => {
+            GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.number()))
         }
         Err(error) => leave::left(call.version, &leaving, |_| Err(error)),
     };
@@ -143,14 +143,14 @@ pub(super) fn expired(
     }
 }
 
-fn join_check(shard: &Groups, request: &JoinGroupRequest) -> Result<(), ResponseError> {
+fn join_check(shard: &Groups, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     let settings = &shard.settings;
     let allowed = settings.group_min_session_timeout_ms..=settings.group_max_session_timeout_ms;
     if request.group_id.is_empty() {
-        return Err(ResponseError::InvalidGroupId);
+        return Err(ErrorCode::InvalidGroupId);
     }
     if !allowed.contains(&request.session_timeout_ms) {
-        return Err(ResponseError::InvalidSessionTimeout);
+        return Err(ErrorCode::InvalidSessionTimeout);
     }
     Ok(())
 }
@@ -161,13 +161,13 @@ fn create_if_first(
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
     joining: &Joining,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     if !joining.is_unknown() || shard.classic.contains_key(id) {
         return Ok(());
     }
     let group = ClassicGroup::new(id.clone(), turn.now.wall, &shard.footprint);
     if !group.supports(&joining.protocol_type, &joining.protocols) {
-        return Err(ResponseError::InconsistentGroupProtocol);
+        return Err(ErrorCode::InconsistentGroupProtocol);
     }
     turn.write(persist::record(&group));
     shard.classic.insert(id.clone(), group);
@@ -180,9 +180,9 @@ fn no_such_group(turn: &mut GroupTurn<'_>, id: &GroupId, joining: &Joining) {
     let is_empty = turn.hard().offsets.has_group(id.as_str());
     let speaks = !joining.protocol_type.is_empty() && joining.protocols.names().next().is_some();
     let error = if is_empty && !speaks {
-        ResponseError::InconsistentGroupProtocol
+        ErrorCode::InconsistentGroupProtocol
     } else {
-        ResponseError::UnknownMemberId
+        ErrorCode::UnknownMemberId
     };
     turn.answer(joining.token, responses::join_refused(joining.member_id.as_str(), error));
 }
@@ -192,11 +192,11 @@ fn find_known<'s, 't>(
     shard: &'s mut Groups,
     turn: &'s mut GroupTurn<'t>,
     group: &str,
-) -> Result<GroupStep<'s, 't>, ResponseError> {
+) -> Result<GroupStep<'s, 't>, ErrorCode> {
     if group.is_empty() {
-        return Err(ResponseError::InvalidGroupId);
+        return Err(ErrorCode::InvalidGroupId);
     }
-    find(shard, turn, group).ok_or(ResponseError::UnknownMemberId)
+    find(shard, turn, group).ok_or(ErrorCode::UnknownMemberId)
 }
 
 fn find<'s, 't>(

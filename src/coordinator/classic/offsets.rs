@@ -1,12 +1,12 @@
 //! The offset rules of a classic group: who may commit, and which offsets may be deleted or expire.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 use crate::coordinator::group_state::classic::group::{ClassicGroup, State};
 use crate::coordinator::group_state::{Call, GroupTurn, Groups};
 use crate::coordinator::{GroupId, MemberId};
 use crate::types::Timestamp;
+use crate::types::error_code::ErrorCode;
 
 /// From this version on, a member's commit to an unknown group fails with `GROUP_ID_NOT_FOUND`.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
@@ -29,14 +29,14 @@ pub(in crate::coordinator) fn check_commit(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let request = &call.request;
     let Some(mut step) = super::find(shard, turn, &request.group_id) else {
         return match request.generation_id_or_member_epoch {
             // A consumer with manual assignment.
             ..0 => Ok(()),
-            _ if call.version >= GROUP_ID_NOT_FOUND_SINCE => Err(ResponseError::GroupIdNotFound),
-            _ => Err(ResponseError::IllegalGeneration),
+            _ if call.version >= GROUP_ID_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
+            _ => Err(ErrorCode::IllegalGeneration),
         };
     };
     if let Some(member) = may_commit(step.group, request)? {
@@ -49,7 +49,7 @@ pub(in crate::coordinator) fn check_commit(
 fn may_commit(
     group: &ClassicGroup,
     request: &OffsetCommitRequest,
-) -> Result<Option<MemberId>, ResponseError> {
+) -> Result<Option<MemberId>, ErrorCode> {
     let generation = request.generation_id_or_member_epoch;
     if generation < 0 && group.state == State::Empty {
         // An admin client, or a consumer with manual assignment.
@@ -58,11 +58,11 @@ fn may_commit(
     let instance = request.group_instance_id.as_deref();
     let member = group.check_member(&request.member_id, instance)?;
     if generation != group.generation {
-        return Err(ResponseError::IllegalGeneration);
+        return Err(ErrorCode::IllegalGeneration);
     }
     match group.state {
         // The member has joined the new generation but has not received its assignment.
-        State::CompletingRebalance => Err(ResponseError::RebalanceInProgress),
+        State::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
         State::Empty | State::PreparingRebalance | State::Stable => Ok(Some(member)),
     }
 }
@@ -72,9 +72,9 @@ fn may_commit(
 pub(in crate::coordinator) fn check_commit_in_transaction(
     shard: &Groups,
     request: &TxnOffsetCommitRequest,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let group = shard.classic.get(request.group_id.as_str());
-    let group = group.ok_or(ResponseError::IllegalGeneration)?;
+    let group = group.ok_or(ErrorCode::IllegalGeneration)?;
     let instance = request.group_instance_id.as_deref();
     let names_nobody = request.member_id.is_empty() && instance.is_none();
     if request.generation_id < 0 && (group.state == State::Empty || names_nobody) {
@@ -84,7 +84,7 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     if request.generation_id == group.generation {
         Ok(())
     } else {
-        Err(ResponseError::IllegalGeneration)
+        Err(ErrorCode::IllegalGeneration)
     }
 }
 
@@ -93,13 +93,13 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
 pub(in crate::coordinator) fn check_delete_offsets(
     shard: &Groups,
     group: &GroupId,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     match shard.classic.get(group) {
         Some(group) if group.state != State::Empty && !group.has_consumers() => {
-            Err(ResponseError::NonEmptyGroup)
+            Err(ErrorCode::NonEmptyGroup)
         }
         Some(_) => Ok(()),
-        None => Err(ResponseError::GroupIdNotFound),
+        None => Err(ErrorCode::GroupIdNotFound),
     }
 }
 
@@ -123,10 +123,10 @@ pub(in crate::coordinator) fn delete(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
-) -> Result<(), ResponseError> {
-    let mut step = super::find(shard, turn, id.as_str()).ok_or(ResponseError::GroupIdNotFound)?;
+) -> Result<(), ErrorCode> {
+    let mut step = super::find(shard, turn, id.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
     if step.group.state != State::Empty {
-        return Err(ResponseError::NonEmptyGroup);
+        return Err(ErrorCode::NonEmptyGroup);
     }
     step.cancel_all_timers();
     step.write_tombstone();

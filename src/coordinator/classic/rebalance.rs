@@ -1,12 +1,11 @@
 //! The join phase of a rebalance: from `PreparingRebalance` to `CompletingRebalance`.
 
-use kafka_protocol::ResponseError;
-
 use super::context::GroupStep;
 use super::responses::{self, Generation};
 use crate::coordinator::group_state::classic::group::{FirstWait, State};
 use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupReply};
+use crate::types::error_code::ErrorCode;
 
 impl GroupStep<'_, '_> {
     /// Starts a rebalance, or tries to complete the join phase of the one in progress.
@@ -139,7 +138,7 @@ impl GroupStep<'_, '_> {
     fn take_back_assignments(&mut self) {
         self.group.clear_assignments();
         for (id, waiting) in self.group.take_waiting(Waiting::is_for_sync) {
-            self.refuse(&id, waiting, ResponseError::RebalanceInProgress);
+            self.refuse(&id, waiting, ErrorCode::RebalanceInProgress);
             self.touch(&id);
         }
     }

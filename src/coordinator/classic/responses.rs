@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{HeartbeatResponse, JoinGroupResponse, SyncGroupResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -12,6 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::coordinator::MemberId;
 use crate::coordinator::group_state::GroupReply;
 use crate::coordinator::group_state::classic::group::ClassicGroup;
+use crate::types::error_code::ErrorCode;
 
 /// The fields shared by all JoinGroup and SyncGroup responses of one generation. Built once and
 /// cloned for each member without copying the strings.
@@ -65,24 +65,24 @@ pub(super) fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember
 }
 
 /// A JoinGroup error response. `member_id` is empty if the member must rejoin as a new member.
-pub(in crate::coordinator) fn join_refused(member_id: &str, error: ResponseError) -> GroupReply {
+pub(in crate::coordinator) fn join_refused(member_id: &str, error: ErrorCode) -> GroupReply {
     let answer = JoinGroupResponse::default()
-        .with_error_code(error.code())
+        .with_error_code(error.number())
         .with_protocol_name(None)
         .with_member_id(text(member_id));
     GroupReply::Join(answer)
 }
 
-pub(in crate::coordinator) fn sync_refused(error: ResponseError) -> GroupReply {
-    GroupReply::Sync(SyncGroupResponse::default().with_error_code(error.code()))
+pub(in crate::coordinator) fn sync_refused(error: ErrorCode) -> GroupReply {
+    GroupReply::Sync(SyncGroupResponse::default().with_error_code(error.number()))
 }
 
-pub(in crate::coordinator) fn heartbeat(outcome: Result<(), ResponseError>) -> GroupReply {
+pub(in crate::coordinator) fn heartbeat(outcome: Result<(), ErrorCode>) -> GroupReply {
     GroupReply::Heartbeat(HeartbeatResponse::default().with_error_code(code(outcome)))
 }
 
-pub(super) fn code(outcome: Result<(), ResponseError>) -> i16 {
-    outcome.map_or_else(|error| error.code(), |()| 0)
+pub(super) fn code(outcome: Result<(), ErrorCode>) -> i16 {
+    outcome.map_or_else(|error| error.number(), |()| 0)
 }
 
 pub(super) fn text(text: &str) -> StrBytes {

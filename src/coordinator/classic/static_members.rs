@@ -1,8 +1,6 @@
 //! Replaces a restarted static member (KIP-345, KIP-814): it keeps its assignment under a new
 //! member id.
 
-use kafka_protocol::ResponseError;
-
 use super::context::GroupStep;
 use super::join::Joining;
 use super::responses::{self, Generation};
@@ -10,6 +8,7 @@ use crate::coordinator::MemberId;
 use crate::coordinator::group_state::classic::group::State;
 use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupReply};
+use crate::types::error_code::ErrorCode;
 
 /// From this version on, a leader can be instructed to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
@@ -24,7 +23,7 @@ impl GroupStep<'_, '_> {
         new: &MemberId,
     ) {
         let old_leader = self.group.leader.clone();
-        self.end_wait(old, ResponseError::FencedInstanceId);
+        self.end_wait(old, ErrorCode::FencedInstanceId);
         self.cancel_timer(ClassicTimer::Session(old.clone()));
         self.group.rename(old, new);
         self.update_member(new, &joining);

@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::SyncGroupRequest;
 
 use super::context::GroupStep;
@@ -14,6 +13,7 @@ use crate::coordinator::group_state::ClassicTimer;
 use crate::coordinator::group_state::classic::group::State;
 use crate::coordinator::group_state::classic::member::Waiting;
 use crate::coordinator::machine::Token;
+use crate::types::error_code::ErrorCode;
 
 impl GroupStep<'_, '_> {
     /// Handles SyncGroup for an existing group.
@@ -25,7 +25,7 @@ impl GroupStep<'_, '_> {
         match self.group.state {
             State::CompletingRebalance => {
                 let before = self.group.set_waiting(&id, Waiting::Sync(token));
-                self.refuse(&id, before, ResponseError::RebalanceInProgress);
+                self.refuse(&id, before, ErrorCode::RebalanceInProgress);
                 self.note_synced(&id);
                 if self.group.is_leader(id.as_str()) {
                     self.assign(request);
@@ -39,7 +39,7 @@ impl GroupStep<'_, '_> {
                 self.turn.answer(token, generation.synced(assignment.unwrap_or_default()));
             }
             State::PreparingRebalance | State::Empty => {
-                let error = ResponseError::RebalanceInProgress;
+                let error = ErrorCode::RebalanceInProgress;
                 self.turn.answer(token, responses::sync_refused(error));
             }
         }
@@ -57,18 +57,18 @@ impl GroupStep<'_, '_> {
         self.prepare_rebalance("members did not send SyncGroup in time");
     }
 
-    fn check_sync(&self, request: &SyncGroupRequest) -> Result<MemberId, ResponseError> {
+    fn check_sync(&self, request: &SyncGroupRequest) -> Result<MemberId, ErrorCode> {
         let instance = request.group_instance_id.as_deref();
         let id = self.group.check_member(&request.member_id, instance)?;
         if request.generation_id != self.group.generation {
-            return Err(ResponseError::IllegalGeneration);
+            return Err(ErrorCode::IllegalGeneration);
         }
         let differs = |said: Option<&str>, is: Option<&str>| matches!((said, is), (Some(said), Some(is)) if said != is);
         let group = &self.group;
         if differs(request.protocol_type.as_deref(), group.protocol_type.as_deref())
             || differs(request.protocol_name.as_deref(), group.protocol.as_deref())
         {
-            return Err(ResponseError::InconsistentGroupProtocol);
+            return Err(ErrorCode::InconsistentGroupProtocol);
         }
         Ok(id)
     }
@@ -88,7 +88,7 @@ impl GroupStep<'_, '_> {
             parts.map(|part| (part.member_id.as_str(), &part.assignment)).collect();
         if self.is_too_large(&parts) {
             // Kafka returns the same error when its log rejects the record.
-            self.end_all_waits(ResponseError::UnknownServerError);
+            self.end_all_waits(ErrorCode::UnknownServerError);
             return self.prepare_rebalance("assignment is too large to store");
         }
         for id in self.group.member_ids() {

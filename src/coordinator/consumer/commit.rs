@@ -3,7 +3,6 @@
 
 use std::cmp::Ordering;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
@@ -11,6 +10,7 @@ use crate::coordinator::group_state::consumer::member::Member;
 use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
 use crate::coordinator::group_state::{Call, GroupTurn, GroupsHard, consumer_group};
 use crate::metadata::Image;
+use crate::types::error_code::ErrorCode;
 
 /// The first OffsetCommit version that supports member epochs and `STALE_MEMBER_EPOCH`.
 const MEMBER_EPOCHS_SINCE: i16 = 9;
@@ -20,17 +20,16 @@ const MEMBER_EPOCHS_SINCE: i16 = 9;
 pub(in crate::coordinator) fn check_commit(
     turn: &GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let request = &call.request;
     let epoch = request.generation_id_or_member_epoch;
-    let group =
-        consumer_group(turn.hard(), &request.group_id).ok_or(ResponseError::GroupIdNotFound)?;
+    let group = consumer_group(turn.hard(), &request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
     if epoch < 0 && group.is_empty() {
         return Ok(());
     }
-    let member = group.member(&request.member_id).ok_or(ResponseError::UnknownMemberId)?;
+    let member = group.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
     if !member.is_classic() && call.version < MEMBER_EPOCHS_SINCE {
-        return Err(ResponseError::UnsupportedVersion);
+        return Err(ErrorCode::UnsupportedVersion);
     }
     match epoch.cmp(&member.current.epoch) {
         Ordering::Equal => Ok(()),
@@ -52,22 +51,22 @@ fn committed(request: &OffsetCommitRequest) -> impl Iterator<Item = (&str, i32)>
 pub(in crate::coordinator) fn check_commit_in_transaction(
     turn: &GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let epoch = request.generation_id;
     let group =
-        consumer_group(turn.hard(), &request.group_id).ok_or(ResponseError::IllegalGeneration)?;
+        consumer_group(turn.hard(), &request.group_id).ok_or(ErrorCode::IllegalGeneration)?;
     let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
     if epoch < 0 && group.is_empty() || epoch == -1 && names_nobody {
         return Ok(());
     }
-    let member = group.member(&request.member_id).ok_or(ResponseError::UnknownMemberId)?;
+    let member = group.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
     let mut partitions = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
     });
     match epoch.cmp(&member.current.epoch) {
         Ordering::Equal => Ok(()),
         Ordering::Less if partitions.all(|at| has_had(turn.image, member, at, epoch)) => Ok(()),
-        Ordering::Less | Ordering::Greater => Err(ResponseError::IllegalGeneration),
+        Ordering::Less | Ordering::Greater => Err(ErrorCode::IllegalGeneration),
     }
 }
 
@@ -83,20 +82,16 @@ fn has_had(image: &Image, member: &Member, (topic, partition): (&str, i32), epoc
 pub(in crate::coordinator) fn check_fetch(
     hard: &GroupsHard,
     request: &OffsetFetchRequestGroup,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     if request.member_id.is_none() && request.member_epoch < 0 {
         return Ok(());
     }
-    let group = consumer_group(hard, &request.group_id).ok_or(ResponseError::GroupIdNotFound)?;
+    let group = consumer_group(hard, &request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
     let id = request.member_id.as_deref().unwrap_or_default();
-    let member = group.member(id).ok_or(ResponseError::UnknownMemberId)?;
+    let member = group.member(id).ok_or(ErrorCode::UnknownMemberId)?;
     if request.member_epoch == member.current.epoch { Ok(()) } else { Err(stale(member)) }
 }
 
-fn stale(member: &Member) -> ResponseError {
-    if member.is_classic() {
-        ResponseError::IllegalGeneration
-    } else {
-        ResponseError::StaleMemberEpoch
-    }
+fn stale(member: &Member) -> ErrorCode {
+    if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }

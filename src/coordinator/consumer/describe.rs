@@ -29,7 +29,7 @@ pub(in crate::coordinator) fn describe(
         .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };
     if let Err(error) = check_reply(turn, id.as_str(), reply_bytes(turn.image, group)) {
-        return response.with_error_code(error.code());
+        return response.with_error_code(error.number());
     }
     let assignors = &shard.settings.consumer_assignors;
     let assignor = group.preferred_assignor(assignors).or(assignors.first().map(String::as_str));

@@ -1,10 +1,10 @@
 //! The errors of ConsumerGroupHeartbeat.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::{GroupId, InstanceId, MemberId};
+use crate::types::error_code::ErrorCode;
 
 /// Each variant maps to a Kafka error code and a message for the client's log. The message equals
 /// Kafka's where Kafka's clients or tests compare it.
@@ -55,23 +55,23 @@ pub(in crate::coordinator) enum HeartbeatError {
 }
 
 impl HeartbeatError {
-    fn code(&self) -> ResponseError {
+    fn code(&self) -> ErrorCode {
         match self {
-            Self::InvalidRequest(_) => ResponseError::InvalidRequest,
-            Self::UnsupportedAssignor { .. } => ResponseError::UnsupportedAssignor,
-            Self::InvalidPattern(_) => ResponseError::InvalidRegularExpression,
-            Self::UnknownGroup(_) | Self::NotUpgraded { .. } => ResponseError::GroupIdNotFound,
-            Self::Full(_) => ResponseError::GroupMaxSizeReached,
-            Self::UnknownMember { .. } | Self::UnknownInstance(_) => ResponseError::UnknownMemberId,
-            Self::FencedInstance { .. } => ResponseError::FencedInstanceId,
-            Self::UnreleasedInstance { .. } => ResponseError::UnreleasedInstanceId,
-            Self::FencedEpoch { .. } | Self::UnknownState => ResponseError::FencedMemberEpoch,
+            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
+            Self::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
+            Self::InvalidPattern(_) => ErrorCode::InvalidRegularExpression,
+            Self::UnknownGroup(_) | Self::NotUpgraded { .. } => ErrorCode::GroupIdNotFound,
+            Self::Full(_) => ErrorCode::GroupMaxSizeReached,
+            Self::UnknownMember { .. } | Self::UnknownInstance(_) => ErrorCode::UnknownMemberId,
+            Self::FencedInstance { .. } => ErrorCode::FencedInstanceId,
+            Self::UnreleasedInstance { .. } => ErrorCode::UnreleasedInstanceId,
+            Self::FencedEpoch { .. } | Self::UnknownState => ErrorCode::FencedMemberEpoch,
         }
     }
 
     pub(in crate::coordinator) fn response(&self) -> ConsumerGroupHeartbeatResponse {
         ConsumerGroupHeartbeatResponse::default()
-            .with_error_code(self.code().code())
+            .with_error_code(self.code().number())
             .with_error_message(Some(StrBytes::from_string(self.to_string())))
     }
 }

@@ -32,7 +32,6 @@ mod validate;
 
 pub(super) use commit::{check_commit, check_commit_in_transaction, check_fetch};
 pub(super) use describe::describe;
-use kafka_protocol::ResponseError;
 pub(super) use metadata_updates::image_changed;
 pub(super) use replay::apply;
 pub(super) use subscription::may_match_patterns;
@@ -41,6 +40,7 @@ use self::group_config::Limits;
 use super::GroupId;
 use super::group_state::consumer::group::ConsumerSessions;
 use super::group_state::{GroupTurn, Groups, consumer_group};
+use crate::types::error_code::ErrorCode;
 
 /// Records the current topics and starts the timers of every consumer group after a load.
 pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
@@ -53,11 +53,10 @@ pub(super) fn delete(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
-) -> Result<(), ResponseError> {
-    let known =
-        consumer_group(turn.hard(), group.as_str()).ok_or(ResponseError::GroupIdNotFound)?;
+) -> Result<(), ErrorCode> {
+    let known = consumer_group(turn.hard(), group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
     if !known.is_empty() {
-        return Err(ResponseError::NonEmptyGroup);
+        return Err(ErrorCode::NonEmptyGroup);
     }
     tombstones::write(turn, group);
     shard.consumer.remove(group);

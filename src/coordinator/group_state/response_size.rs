@@ -1,8 +1,7 @@
 //! The limit on the size of a response about one group.
 
-use kafka_protocol::ResponseError;
-
 use super::GroupTurn;
+use crate::types::error_code::ErrorCode;
 
 /// Fails with `POLICY_VIOLATION`, which clients do not retry, if a response of `bytes` about
 /// `group` exceeds the limit.
@@ -10,7 +9,7 @@ pub(crate) fn check_reply(
     turn: &GroupTurn<'_>,
     group: &str,
     bytes: usize,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let Some(limit) = turn.exceeded_limit(bytes, |limits| limits.reply_bytes_max) else {
         return Ok(());
     };
@@ -20,5 +19,5 @@ pub(crate) fn check_reply(
         limit,
         "group response exceeds the memory budget; rejecting the request with POLICY_VIOLATION; raise highwater.memory.bytes"
     );
-    Err(ResponseError::PolicyViolation)
+    Err(ErrorCode::PolicyViolation)
 }

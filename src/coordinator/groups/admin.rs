@@ -1,6 +1,5 @@
 //! DescribeGroups, ConsumerGroupDescribe and ListGroups, for groups of every type.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::protocol::StrBytes;
@@ -9,6 +8,7 @@ use super::{GroupFilter, GroupReply, GroupSummary, GroupTurn, Groups};
 use crate::coordinator::group_state::GroupKind;
 use crate::coordinator::machine::Token;
 use crate::coordinator::{GroupId, classic, consumer};
+use crate::types::error_code::ErrorCode;
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND`. Older versions report an
 /// unknown group as `Dead`.
@@ -43,7 +43,7 @@ fn not_classic(version: i16, group: &GroupId, why: &str) -> DescribedGroup {
     if version < DESCRIBE_NOT_FOUND_FROM {
         return dead;
     }
-    dead.with_error_code(ResponseError::GroupIdNotFound.code())
+    dead.with_error_code(ErrorCode::GroupIdNotFound.number())
         .with_error_message(Some(message(group, why)))
 }
 
@@ -67,7 +67,7 @@ pub(super) fn describe_consumer(
 fn not_consumer(group: &GroupId, why: &str) -> DescribedConsumerGroup {
     DescribedConsumerGroup::default()
         .with_group_id(text(group.as_str()).into())
-        .with_error_code(ResponseError::GroupIdNotFound.code())
+        .with_error_code(ErrorCode::GroupIdNotFound.number())
         .with_error_message(Some(message(group, why)))
 }
 

@@ -1,16 +1,16 @@
 //! Rejects requests whose records would be too large, before any of their data is copied.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
 use kafka_protocol::protocol::StrBytes;
 
 use super::{GroupCommand, GroupReply, GroupTurn};
 use crate::coordinator::classic::responses;
+use crate::types::error_code::ErrorCode;
 
 /// The error response for an oversized command, or `None` if its size is acceptable.
 pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<GroupReply> {
     let exceeded = |bytes| turn.exceeded_limit(bytes, |limits| limits.record_bytes_max);
-    let error = ResponseError::MessageTooLarge;
+    let error = ErrorCode::MessageTooLarge;
     match command {
         GroupCommand::Join(call) => {
             let protocols = call.request.protocols.iter();
@@ -24,7 +24,7 @@ pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<Gr
             let limit = exceeded(topics.map(|topic| topic.len()).sum())?;
             let message = format!("the subscription exceeds the limit of {limit} bytes");
             let response = ConsumerGroupHeartbeatResponse::default()
-                .with_error_code(error.code())
+                .with_error_code(error.number())
                 .with_error_message(Some(StrBytes::from_string(message)));
             Some(GroupReply::ConsumerHeartbeat(response))
         }

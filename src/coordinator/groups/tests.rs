@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kafka_protocol::messages;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
@@ -26,11 +27,12 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::{ResponseError, messages};
 
 use super::*;
 use crate::coordinator::GroupId;
 use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::error_of;
+use crate::types::error_code::ErrorCode;
 
 const GROUP: &str = "g";
 /// A subscribed topic, and one without subscribers.
@@ -264,7 +266,7 @@ fn a_request_that_is_refused_leaves_nothing_behind() {
             match stepper.take(token).as_ref().and_then(refusal) {
                 Some(error) => {
                     assert_eq!(stepper.state(), before, "{asked} was rejected with {error:?}");
-                    refusals.insert(error.code());
+                    refusals.insert(error.number());
                 }
                 // An accepted or pending request may change the group, so start the next one from a
                 // fresh shard.
@@ -287,7 +289,7 @@ fn requests(member: &Member) -> Vec<GroupCommand> {
 
 /// The error code, if the response consists only of a rejection. `REBALANCE_IN_PROGRESS` and
 /// `MEMBER_ID_REQUIRED` are protocol steps, not rejections.
-fn refusal(reply: &GroupReply) -> Option<ResponseError> {
+fn refusal(reply: &GroupReply) -> Option<ErrorCode> {
     let codes: Vec<i16> = match reply {
         GroupReply::Join(answer) => vec![answer.error_code],
         GroupReply::Sync(answer) => vec![answer.error_code],
@@ -315,10 +317,9 @@ fn refusal(reply: &GroupReply) -> Option<ResponseError> {
         GroupReply::List(_) | GroupReply::Overview(_) => Vec::new(),
         other => panic!("{other:?}"),
     };
-    let first = ResponseError::try_from_code(*codes.first()?)?;
-    let goes_on =
-        matches!(first, ResponseError::RebalanceInProgress | ResponseError::MemberIdRequired);
-    (!goes_on && codes.iter().all(|code| *code == first.code())).then_some(first)
+    let first = error_of(*codes.first()?)?;
+    let goes_on = matches!(first, ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired);
+    (!goes_on && codes.iter().all(|code| *code == first.number())).then_some(first)
 }
 
 fn simple(stepper: &mut Stepper) -> Member {

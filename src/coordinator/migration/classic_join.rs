@@ -5,7 +5,6 @@
 //! Its generation id is its member epoch.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
@@ -27,6 +26,7 @@ use crate::coordinator::machine::Token;
 use crate::coordinator::records::{ClassicMemberMetadata, ConsumerMemberValue};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
+use crate::types::error_code::ErrorCode;
 
 /// From this version on, a new dynamic member first receives a member id and then joins with it
 /// (KIP-394).
@@ -36,7 +36,7 @@ const KNOWN_ID_SINCE: i16 = 4;
 struct Refused {
     /// The member id to return in the response.
     member: String,
-    error: ResponseError,
+    error: ErrorCode,
 }
 
 /// A join that has passed validation.
@@ -92,17 +92,17 @@ fn check(
     let (settings, request) = (&shard.settings, &call.request);
     if !has_legal_session(settings, request) {
         let member = request.member_id.to_string();
-        return Err(Refused { member, error: ResponseError::InvalidSessionTimeout });
+        return Err(Refused { member, error: ErrorCode::InvalidSessionTimeout });
     }
     // Kafka throws these errors as exceptions, so its response has no member id.
     let refused = |error| Refused { member: String::new(), error };
     let group = consumer_group(turn.hard(), id.as_str())
-        .ok_or_else(|| refused(ResponseError::UnknownMemberId))?;
+        .ok_or_else(|| refused(ErrorCode::UnknownMemberId))?;
     if settings.consumer_migration == Migration::Disabled || !speaks_with_all(group, request) {
-        return Err(refused(ResponseError::InconsistentGroupProtocol));
+        return Err(refused(ErrorCode::InconsistentGroupProtocol));
     }
     if !has_room(settings, group, request) {
-        return Err(refused(ResponseError::GroupMaxSizeReached));
+        return Err(refused(ErrorCode::GroupMaxSizeReached));
     }
     let is_unknown = request.member_id.is_empty();
     let member = match is_unknown {
@@ -110,12 +110,12 @@ fn check(
         false => MemberId::new(&request.member_id),
     };
     if is_unknown && request.group_instance_id.is_none() && call.version >= KNOWN_ID_SINCE {
-        let error = ResponseError::MemberIdRequired;
+        let error = ErrorCode::MemberIdRequired;
         return Err(Refused { member: member.to_string(), error });
     }
     let first = request.protocols.first().map(|protocol| &protocol.metadata);
     let subscription = consumer_protocol::read_subscription(first.map_or(&[][..], |bytes| bytes))
-        .map_err(|_| refused(ResponseError::InconsistentGroupProtocol))?;
+        .map_err(|_| refused(ErrorCode::InconsistentGroupProtocol))?;
     let visitor = visitor(group, request, member).map_err(refused)?;
     Ok(Joining { visitor, subscription })
 }
@@ -138,7 +138,7 @@ fn visitor(
     group: &ConsumerGroup,
     request: &JoinGroupRequest,
     member: MemberId,
-) -> Result<Visitor, ResponseError> {
+) -> Result<Visitor, ErrorCode> {
     let Some(instance) = request.group_instance_id.as_deref() else {
         return Ok(match group.named(member.as_str()) {
             Some((id, _)) => Visitor::Member(id.clone()),
@@ -151,8 +151,8 @@ fn visitor(
         }
         None if request.member_id.is_empty() => Ok(Visitor::New(member)),
         Some((id, _)) if *id == member => Ok(Visitor::Member(id.clone())),
-        Some(_) => Err(ResponseError::FencedInstanceId),
-        None => Err(ResponseError::UnknownMemberId),
+        Some(_) => Err(ErrorCode::FencedInstanceId),
+        None => Err(ErrorCode::UnknownMemberId),
     }
 }
 

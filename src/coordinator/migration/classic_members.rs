@@ -1,6 +1,5 @@
 //! SyncGroup, Heartbeat and LeaveGroup from classic members of a consumer group.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
     HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest, SyncGroupResponse,
@@ -17,6 +16,7 @@ use crate::coordinator::group_state::consumer::partitions::{TopicIdPartition, ho
 use crate::coordinator::group_state::{Call, GroupReply, GroupTurn, Groups, consumer_group};
 use crate::coordinator::records::ClassicMemberMetadata;
 use crate::coordinator::{GroupId, MemberId};
+use crate::types::error_code::ErrorCode;
 
 /// Handles SyncGroup: returns the assignment that the member's last join produced.
 pub(in crate::coordinator) fn sync(
@@ -41,18 +41,18 @@ fn synced(
     turn: &GroupTurn<'_>,
     id: &GroupId,
     request: &SyncGroupRequest,
-) -> Result<(MemberId, i32, SyncGroupResponse), ResponseError> {
-    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ResponseError::UnknownMemberId)?;
+) -> Result<(MemberId, i32, SyncGroupResponse), ErrorCode> {
+    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
     let instance = request.group_instance_id.as_deref();
     let (name, member) = find(group, &request.member_id, instance)?;
-    let classic = member.subscription.classic.as_ref().ok_or(ResponseError::UnknownMemberId)?;
+    let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
     if request.generation_id != member.current.epoch {
-        return Err(ResponseError::IllegalGeneration);
+        return Err(ErrorCode::IllegalGeneration);
     }
     check_protocol(classic, request)?;
     let must_join = group.target.epoch > member.current.epoch;
     if must_join && member.current.state != MemberState::UnrevokedPartitions {
-        return Err(ResponseError::RebalanceInProgress);
+        return Err(ErrorCode::RebalanceInProgress);
     }
     let assigned: Vec<_> = member.current.assigned.iter().map(|held| held.at).collect();
     let answer = SyncGroupResponse::default()
@@ -66,11 +66,11 @@ fn synced(
 fn check_protocol(
     classic: &ClassicMemberMetadata,
     request: &SyncGroupRequest,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let spoken = classic.supported_protocols.first().map(|(name, _)| name.as_str());
     let is_type = request.protocol_type.as_deref().is_none_or(|said| said == PROTOCOL_TYPE);
     let is_name = request.protocol_name.as_deref().is_none_or(|said| Some(said) == spoken);
-    if is_type && is_name { Ok(()) } else { Err(ResponseError::InconsistentGroupProtocol) }
+    if is_type && is_name { Ok(()) } else { Err(ErrorCode::InconsistentGroupProtocol) }
 }
 
 pub(in crate::coordinator) fn heartbeat(
@@ -82,7 +82,7 @@ pub(in crate::coordinator) fn heartbeat(
     let beat = beat(turn, &group, request);
     let outcome = beat.and_then(|(member, session_timeout_ms, must_join)| {
         timers::start_session(turn, &group, &member, session_timeout_ms);
-        if must_join { Err(ResponseError::RebalanceInProgress) } else { Ok(()) }
+        if must_join { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     });
     if let Err(error) = outcome {
         expect_join(turn, &group, &request.member_id, error);
@@ -97,12 +97,12 @@ fn beat(
     turn: &GroupTurn<'_>,
     id: &GroupId,
     request: &HeartbeatRequest,
-) -> Result<(MemberId, i32, bool), ResponseError> {
-    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ResponseError::UnknownMemberId)?;
+) -> Result<(MemberId, i32, bool), ErrorCode> {
+    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
     let (name, member) = find(group, &request.member_id, request.group_instance_id.as_deref())?;
-    let classic = member.subscription.classic.as_ref().ok_or(ResponseError::UnknownMemberId)?;
+    let classic = member.subscription.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
     if request.generation_id != member.current.epoch {
-        return Err(ResponseError::IllegalGeneration);
+        return Err(ErrorCode::IllegalGeneration);
     }
     let must_join = member.current.epoch < group.target.epoch
         || match member.current.state {
@@ -120,8 +120,8 @@ fn waits_for_others(group: &ConsumerGroup, id: &MemberId, member: &Member) -> bo
 }
 
 /// Starts the rebalance timeout when a member first gets `REBALANCE_IN_PROGRESS`.
-fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: ResponseError) {
-    if error == ResponseError::RebalanceInProgress
+fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: ErrorCode) {
+    if error == ErrorCode::RebalanceInProgress
         && let Some(known) = consumer_group(turn.hard(), group.as_str())
         && let Some((id, member)) = known.named(member)
     {
@@ -134,12 +134,12 @@ fn find<'a>(
     group: &'a ConsumerGroup,
     member: &str,
     instance: Option<&str>,
-) -> Result<Named<'a>, ResponseError> {
+) -> Result<Named<'a>, ErrorCode> {
     let Some(instance) = instance else {
-        return group.named(member).ok_or(ResponseError::UnknownMemberId);
+        return group.named(member).ok_or(ErrorCode::UnknownMemberId);
     };
-    let known = group.static_member(instance).ok_or(ResponseError::UnknownMemberId)?;
-    if known.0.as_str() == member { Ok(known) } else { Err(ResponseError::FencedInstanceId) }
+    let known = group.static_member(instance).ok_or(ErrorCode::UnknownMemberId)?;
+    if known.0.as_str() == member { Ok(known) } else { Err(ErrorCode::FencedInstanceId) }
 }
 
 /// Handles LeaveGroup. It also removes members of the consumer protocol, because admin clients use
@@ -162,12 +162,8 @@ pub(in crate::coordinator) fn leave(
     answer
 }
 
-fn leaver(
-    turn: &GroupTurn<'_>,
-    id: &GroupId,
-    who: &MemberIdentity,
-) -> Result<MemberId, ResponseError> {
-    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ResponseError::UnknownMemberId)?;
+fn leaver(turn: &GroupTurn<'_>, id: &GroupId, who: &MemberIdentity) -> Result<MemberId, ErrorCode> {
+    let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
     let instance = who.group_instance_id.as_deref();
     let found = match instance.and_then(|instance| group.static_member(instance)) {
         // An admin client sends only the instance id.

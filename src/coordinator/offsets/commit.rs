@@ -1,6 +1,5 @@
 //! OffsetCommit.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -14,6 +13,7 @@ use crate::coordinator::group_state::{Call, GroupKind, GroupReply, GroupTurn, Gr
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::{GroupId, classic, consumer};
+use crate::types::error_code::ErrorCode;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, Uuid};
 
 /// The `retention_time_ms` that selects the broker's default.
@@ -45,12 +45,12 @@ fn check(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     call: &Call<OffsetCommitRequest>,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     match GroupKind::of(shard, turn.hard(), &call.request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit(turn, call),
         // The group has no members, so only a commit without a generation is valid.
         Some(GroupKind::Simple) if call.request.generation_id_or_member_epoch >= 0 => {
-            Err(ResponseError::UnknownMemberId)
+            Err(ErrorCode::UnknownMemberId)
         }
         Some(GroupKind::Simple) => Ok(()),
         Some(GroupKind::Classic) | None => classic::check_commit(shard, turn, call),
@@ -74,10 +74,10 @@ fn commit_topic(
     // The topic was deleted, and possibly recreated, while the request was queued.
     let topic = topic.filter(|_| asked_id.is_zero() || asked_id == topic_id);
     answer(asked, |partition| {
-        let topic = topic.clone().ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let topic = topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");
         if is_longer(metadata, shard.settings.offset_metadata_max_bytes) {
-            return Err(ResponseError::OffsetMetadataTooLarge);
+            return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let index = PartitionIndex::new(partition.partition_index);
         bulk_delete::before_commit(shard, turn, group, &topic, index);
@@ -107,12 +107,12 @@ pub(super) fn is_longer(text: &str, max: usize) -> bool {
 /// Builds the response for one topic, with partitions in request order.
 fn answer(
     asked: &OffsetCommitRequestTopic,
-    mut outcome: impl FnMut(&OffsetCommitRequestPartition) -> Result<(), ResponseError>,
+    mut outcome: impl FnMut(&OffsetCommitRequestPartition) -> Result<(), ErrorCode>,
 ) -> OffsetCommitResponseTopic {
     let partitions = asked.partitions.iter().map(|partition| {
         OffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
-            .with_error_code(outcome(partition).err().map_or(0, |error| error.code()))
+            .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
     });
     OffsetCommitResponseTopic::default()
         .with_name(asked.name.clone())

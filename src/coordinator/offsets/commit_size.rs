@@ -3,10 +3,9 @@
 //! Kafka rejects a commit whose batch exceeds `max.message.bytes`. Here such a commit is split into
 //! several batches, unless it is large because every record repeats a long group id.
 
-use kafka_protocol::ResponseError;
-
 use crate::coordinator::group_state::GroupTurn;
 use crate::coordinator::machine::RECORD_OVERHEAD_BYTES;
+use crate::types::error_code::ErrorCode;
 
 /// A commit for a longer group id must fit into one batch.
 const SPLIT_GROUP_ID_BYTES_MAX: usize = 255;
@@ -19,13 +18,13 @@ pub(super) fn check_size(
     turn: &GroupTurn<'_>,
     group: &str,
     offsets: impl Iterator<Item = usize>,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     if group.len() <= SPLIT_GROUP_ID_BYTES_MAX {
         return Ok(());
     }
     let bytes = offsets.map(|own| RECORD_OVERHEAD_BYTES + FIXED_BYTES + group.len() + own).sum();
     match turn.exceeded_limit(bytes, |limits| limits.message_bytes_max) {
-        Some(_) => Err(ResponseError::InvalidCommitOffsetSize),
+        Some(_) => Err(ErrorCode::InvalidCommitOffsetSize),
         None => Ok(()),
     }
 }

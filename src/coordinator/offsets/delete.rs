@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -14,6 +13,7 @@ use crate::coordinator::group_state::{GroupKind, GroupReply, GroupTurn, Groups, 
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::GroupRecord;
 use crate::coordinator::{GroupId, classic};
+use crate::types::error_code::ErrorCode;
 use crate::types::{PartitionIndex, TopicName};
 
 /// Handles OffsetDelete. Deleting an offset that does not exist is not an error.
@@ -32,13 +32,13 @@ pub(in crate::coordinator) fn delete(
             });
             OffsetDeleteResponse::default().with_topics(topics.collect())
         }
-        Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
+        Err(error) => OffsetDeleteResponse::default().with_error_code(error.number()),
     };
     turn.answer(token, GroupReply::DeleteOffsets(response));
 }
 
-fn check(shard: &Groups, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind, ResponseError> {
-    let kind = GroupKind::of(shard, hard, group.as_str()).ok_or(ResponseError::GroupIdNotFound)?;
+fn check(shard: &Groups, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind, ErrorCode> {
+    let kind = GroupKind::of(shard, hard, group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
     match kind {
         GroupKind::Classic => classic::check_delete_offsets(shard, group).map(|()| kind),
         GroupKind::Consumer | GroupKind::Simple => Ok(kind),
@@ -51,11 +51,11 @@ fn delete_topic(
     kind: GroupKind,
     group: &GroupId,
     asked: &OffsetDeleteRequestTopic,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     // An invalid topic name cannot have offsets.
     let Ok(topic) = TopicName::new(&asked.name) else { return Ok(()) };
     if kind.is_subscribed(shard, turn.hard(), group, &topic) {
-        return Err(ResponseError::GroupSubscribedToTopic);
+        return Err(ErrorCode::GroupSubscribedToTopic);
     }
     for partition in &asked.partitions {
         let partition = PartitionIndex::new(partition.partition_index);
@@ -72,9 +72,9 @@ fn delete_topic(
 
 fn answer(
     asked: &OffsetDeleteRequestTopic,
-    outcome: Result<(), ResponseError>,
+    outcome: Result<(), ErrorCode>,
 ) -> OffsetDeleteResponseTopic {
-    let code = outcome.err().map_or(0, |error| error.code());
+    let code = outcome.err().map_or(0, |error| error.number());
     let partitions = asked.partitions.iter().map(|partition| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(partition.partition_index)

@@ -1,7 +1,6 @@
 //! DeleteGroups. It is in this layer because a group is deleted only after its offsets, which may
 //! take several turns, and because offset expiration deletes groups too.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::protocol::StrBytes;
 
@@ -10,6 +9,7 @@ use super::delete::delete_all;
 use crate::coordinator::group_state::{GroupKind, GroupReply, GroupTurn, Groups};
 use crate::coordinator::machine::Token;
 use crate::coordinator::{GroupId, classic, consumer};
+use crate::types::error_code::ErrorCode;
 
 /// Deletes an empty group and its offsets. Responds once all of them are deleted.
 pub(in crate::coordinator) fn delete_group(
@@ -26,14 +26,14 @@ pub(in crate::coordinator) fn delete_group(
             }
             delete_group_metadata(shard, turn, kind, group)
         }
-        None => Err(ResponseError::GroupIdNotFound),
+        None => Err(ErrorCode::GroupIdNotFound),
     };
     if deleted.is_ok() {
         delete_all(shard, turn, group);
     }
     let result = DeletableGroupResult::default()
         .with_group_id(StrBytes::from_string(group.as_str().to_owned()).into())
-        .with_error_code(deleted.err().map_or(0, |error| error.code()));
+        .with_error_code(deleted.err().map_or(0, |error| error.number()));
     turn.answer(token, GroupReply::DeleteGroup(result));
 }
 
@@ -43,7 +43,7 @@ pub(super) fn delete_group_metadata(
     turn: &mut GroupTurn<'_>,
     kind: GroupKind,
     group: &GroupId,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     match kind {
         GroupKind::Classic => classic::delete(shard, turn, group),
         GroupKind::Consumer => consumer::delete(shard, turn, group),

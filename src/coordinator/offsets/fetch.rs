@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -18,6 +17,7 @@ use crate::coordinator::group_state::{
     GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_reply,
 };
 use crate::coordinator::machine::Token;
+use crate::types::error_code::ErrorCode;
 use crate::types::{PartitionIndex, TopicName, Uuid};
 
 /// The first version that identifies topics by id.
@@ -45,7 +45,7 @@ pub(in crate::coordinator) fn fetch(
         .and_then(|()| check_reply(turn, &fetch.group.group_id, fetch.reply_bytes(&hard.offsets)));
     let answer = match allowed {
         Ok(()) => group.with_topics(fetch.topics(&hard.offsets, &shard.deletions)),
-        Err(error) => group.with_error_code(error.code()),
+        Err(error) => group.with_error_code(error.number()),
     };
     turn.answer(token, GroupReply::FetchOffsets(answer));
 }
@@ -54,7 +54,7 @@ fn check(
     shard: &Groups,
     hard: &GroupsHard,
     group: &OffsetFetchRequestGroup,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     match GroupKind::of(shard, hard, &group.group_id) {
         Some(GroupKind::Consumer) => consumer::check_fetch(hard, group),
         // The member id and epoch of OffsetFetch v9 apply to consumer groups only.
@@ -199,5 +199,5 @@ fn absent(index: i32) -> OffsetFetchResponsePartitions {
 }
 
 fn unstable(index: i32) -> OffsetFetchResponsePartitions {
-    absent(index).with_error_code(ResponseError::UnstableOffsetCommit.code())
+    absent(index).with_error_code(ErrorCode::UnstableOffsetCommit.number())
 }

@@ -7,7 +7,6 @@
 //! during verification may have ended that very transaction. The waiting commits are then rejected,
 //! so that no hanging transaction is created.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -28,6 +27,7 @@ use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, classic, consumer};
+use crate::types::error_code::ErrorCode;
 use crate::types::{LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Uuid};
 
 /// The first version that supports `TRANSACTION_ABORTABLE` (KIP-890).
@@ -44,10 +44,10 @@ pub(in crate::coordinator) fn commit_in_transaction(
     token: Token,
 ) {
     if call.request.group_id.is_empty() {
-        return refuse(turn, &call, token, ResponseError::InvalidGroupId);
+        return refuse(turn, &call, token, ErrorCode::InvalidGroupId);
     }
     match shard.producers.standing(producer_of(&call.request)) {
-        Standing::Fenced => refuse(turn, &call, token, ResponseError::InvalidProducerEpoch),
+        Standing::Fenced => refuse(turn, &call, token, ErrorCode::InvalidProducerEpoch),
         Standing::InTransaction => commit(shard, turn, &call, token),
         Standing::Outside => {
             let waiting = WaitingCommit::of(call, token);
@@ -55,7 +55,7 @@ pub(in crate::coordinator) fn commit_in_transaction(
                 Admission::Asks(ask) => turn.send_out(GroupErrand::VerifyTransaction(ask)),
                 Admission::Waits => {}
                 Admission::Full(WaitingCommit { call, token }) => {
-                    refuse(turn, &call, token, ResponseError::CoordinatorNotAvailable);
+                    refuse(turn, &call, token, ErrorCode::CoordinatorNotAvailable);
                 }
             }
         }
@@ -75,7 +75,7 @@ pub(in crate::coordinator) fn verified(
         match verdict {
             // A newer producer epoch was seen during verification.
             Ok(()) if standing == Standing::Fenced => {
-                refuse(turn, &call, token, ResponseError::InvalidProducerEpoch);
+                refuse(turn, &call, token, ErrorCode::InvalidProducerEpoch);
             }
             Ok(()) => with_group(shard, turn, &call.request.group_id, |shard, turn| {
                 commit(shard, turn, &call, token);
@@ -93,7 +93,7 @@ pub(in crate::coordinator) fn end(
 ) -> Result<(), MarkerError> {
     shard.producers.check_marker(&marker)?;
     for WaitingCommit { call, token } in shard.verifications.take_ended(&marker) {
-        refuse(turn, &call, token, ResponseError::InvalidTxnState);
+        refuse(turn, &call, token, ErrorCode::InvalidTxnState);
     }
     turn.write_marker(marker);
     shard.producers.ended(&marker);
@@ -103,21 +103,19 @@ pub(in crate::coordinator) fn end(
 
 /// Maps a verification error as Kafka does (`AddPartitionsToTxnManager` and
 /// `handleOperationException`).
-fn refusal(error: TransactionError, version: i16) -> ResponseError {
+fn refusal(error: TransactionError, version: i16) -> ErrorCode {
     match error {
-        TransactionError::InvalidRequest => ResponseError::InvalidRequest,
-        TransactionError::InvalidTimeout => ResponseError::InvalidTransactionTimeout,
-        TransactionError::InvalidProducerIdMapping => ResponseError::InvalidProducerIdMapping,
-        TransactionError::ProducerFenced => ResponseError::InvalidProducerEpoch,
-        TransactionError::ConcurrentTransactions => ResponseError::ConcurrentTransactions,
+        TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
+        TransactionError::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
+        TransactionError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,
+        TransactionError::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        TransactionError::ConcurrentTransactions => ErrorCode::ConcurrentTransactions,
         TransactionError::Abortable if version >= ABORTABLE_SINCE => {
-            ResponseError::TransactionAbortable
+            ErrorCode::TransactionAbortable
         }
-        TransactionError::InvalidState | TransactionError::Abortable => {
-            ResponseError::InvalidTxnState
-        }
-        TransactionError::NotFound => ResponseError::TransactionalIdNotFound,
-        TransactionError::NotAvailable => ResponseError::CoordinatorNotAvailable,
+        TransactionError::InvalidState | TransactionError::Abortable => ErrorCode::InvalidTxnState,
+        TransactionError::NotFound => ErrorCode::TransactionalIdNotFound,
+        TransactionError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
     }
 }
 
@@ -151,19 +149,17 @@ fn check(
     shard: &Groups,
     turn: &GroupTurn<'_>,
     call: &Call<TxnOffsetCommitRequest>,
-) -> Result<(), ResponseError> {
+) -> Result<(), ErrorCode> {
     let request = &call.request;
     match GroupKind::of(shard, turn.hard(), &request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit_in_transaction(turn, request),
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
         // The group has no members.
-        Some(GroupKind::Simple) if request.generation_id >= 0 => {
-            Err(ResponseError::UnknownMemberId)
-        }
+        Some(GroupKind::Simple) if request.generation_id >= 0 => Err(ErrorCode::UnknownMemberId),
         None if request.generation_id >= 0 && call.version >= GROUP_NOT_FOUND_SINCE => {
-            Err(ResponseError::GroupIdNotFound)
+            Err(ErrorCode::GroupIdNotFound)
         }
-        None if request.generation_id >= 0 => Err(ResponseError::IllegalGeneration),
+        None if request.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),
         Some(GroupKind::Simple) | None => Ok(()),
     }
 }
@@ -179,10 +175,10 @@ fn commit_topic(
     let topic = turn.image.topic(&asked.name);
     answer(asked, |partition| {
         // The topic was deleted after the request arrived.
-        let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");
         if is_longer(metadata, shard.settings.offset_metadata_max_bytes) {
-            return Err(ResponseError::OffsetMetadataTooLarge);
+            return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let value = OffsetCommitValue {
             offset: Offset::new(partition.committed_offset),
@@ -211,7 +207,7 @@ fn refuse(
     turn: &mut GroupTurn<'_>,
     call: &Call<TxnOffsetCommitRequest>,
     token: Token,
-    error: ResponseError,
+    error: ErrorCode,
 ) {
     let topics = call.request.topics.iter().map(|topic| answer(topic, |_| Err(error)));
     let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
@@ -221,12 +217,12 @@ fn refuse(
 /// Builds the response for one topic, with partitions in request order.
 fn answer(
     asked: &TxnOffsetCommitRequestTopic,
-    mut outcome: impl FnMut(&TxnOffsetCommitRequestPartition) -> Result<(), ResponseError>,
+    mut outcome: impl FnMut(&TxnOffsetCommitRequestPartition) -> Result<(), ErrorCode>,
 ) -> TxnOffsetCommitResponseTopic {
     let partitions = asked.partitions.iter().map(|partition| {
         TxnOffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
-            .with_error_code(outcome(partition).err().map_or(0, |error| error.code()))
+            .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
     });
     TxnOffsetCommitResponseTopic::default()
         .with_name(asked.name.clone())

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -17,6 +16,8 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use super::client::{Client, Membership, Positions, Request, call, fetch_offsets, group, text};
 use super::{PARTITIONS, TOPIC};
 use crate::coordinator::groups::{GroupCommand, GroupReply};
+use crate::coordinator::test_groups::error_of;
+use crate::types::error_code::ErrorCode;
 
 const SESSION_MS: i32 = 10_000;
 const REBALANCE_MS: i32 = 20_000;
@@ -117,7 +118,7 @@ impl ClassicClient {
     }
 
     fn joined(&mut self, response: &JoinGroupResponse) {
-        match ResponseError::try_from_code(response.error_code) {
+        match error_of(response.error_code) {
             None => {
                 self.member.id = response.member_id.to_string();
                 self.member.epoch = response.generation_id;
@@ -135,7 +136,7 @@ impl ClassicClient {
                 }
                 self.phase = Phase::Sync(assignments);
             }
-            Some(ResponseError::MemberIdRequired) => {
+            Some(ErrorCode::MemberIdRequired) => {
                 self.member.id = response.member_id.to_string();
             }
             Some(error) => self.refused(error),
@@ -143,7 +144,7 @@ impl ClassicClient {
     }
 
     fn synced(&mut self, response: &SyncGroupResponse) {
-        match ResponseError::try_from_code(response.error_code) {
+        match error_of(response.error_code) {
             None => {
                 self.owned = decode_assignment(&response.assignment);
                 self.positions.clear();
@@ -153,20 +154,20 @@ impl ClassicClient {
         }
     }
 
-    fn refused(&mut self, error: ResponseError) {
+    fn refused(&mut self, error: ErrorCode) {
         self.owned.clear();
         self.positions.clear();
         self.phase = Phase::Join;
         match error {
-            ResponseError::UnknownMemberId => self.member.id.clear(),
-            ResponseError::FencedInstanceId => self.phase = Phase::Fenced,
-            ResponseError::RebalanceInProgress | ResponseError::IllegalGeneration => {}
+            ErrorCode::UnknownMemberId => self.member.id.clear(),
+            ErrorCode::FencedInstanceId => self.phase = Phase::Fenced,
+            ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => {}
             error => panic!("a conforming client received {error:?}"),
         }
     }
 
     fn heard(&mut self, code: i16) {
-        if let Some(error) = ResponseError::try_from_code(code) {
+        if let Some(error) = error_of(code) {
             self.refused(error);
         }
     }

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicName,
@@ -14,7 +13,9 @@ use kafka_protocol::protocol::StrBytes;
 use super::TOPIC;
 use super::client::{Client, Membership, Positions, Request, call, fetch_offsets, group, text};
 use crate::coordinator::groups::{GroupCommand, GroupReply};
+use crate::coordinator::test_groups::error_of;
 use crate::types::TopicId;
+use crate::types::error_code::ErrorCode;
 
 const REBALANCE_MS: i32 = 20_000;
 const HEARTBEAT_MS: u64 = 3_000;
@@ -82,7 +83,7 @@ impl ConsumerClient {
     }
 
     fn heard(&mut self, response: ConsumerGroupHeartbeatResponse) {
-        if let Some(error) = ResponseError::try_from_code(response.error_code) {
+        if let Some(error) = error_of(response.error_code) {
             return self.refused(error);
         }
         self.member.epoch = response.member_epoch;
@@ -98,9 +99,9 @@ impl ConsumerClient {
         }
     }
 
-    fn refused(&mut self, error: ResponseError) {
+    fn refused(&mut self, error: ErrorCode) {
         match error {
-            ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch => {
+            ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => {
                 self.owned.clear();
                 self.positions.clear();
                 self.member.epoch = 0;
@@ -108,14 +109,14 @@ impl ConsumerClient {
                 self.next_heartbeat_ms = 0;
             }
             // The epoch has advanced; the next heartbeat response carries it.
-            ResponseError::StaleMemberEpoch => self.next_heartbeat_ms = 0,
-            ResponseError::FencedInstanceId => {
+            ErrorCode::StaleMemberEpoch => self.next_heartbeat_ms = 0,
+            ErrorCode::FencedInstanceId => {
                 self.owned.clear();
                 self.positions.clear();
                 self.fenced = true;
             }
             // The previous client holds the instance id until its session expires.
-            ResponseError::UnreleasedInstanceId => {}
+            ErrorCode::UnreleasedInstanceId => {}
             error => panic!("a conforming client received {error:?}"),
         }
     }
@@ -155,7 +156,7 @@ impl Client for ConsumerClient {
             }
             other => panic!("unexpected response: {other:?}"),
         };
-        if let Some(error) = ResponseError::try_from_code(code) {
+        if let Some(error) = error_of(code) {
             self.refused(error);
         }
     }

@@ -11,7 +11,6 @@
 
 use std::collections::HashMap;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -23,8 +22,10 @@ use super::transactions_model::{Coordinator, Truth};
 use crate::coordinator::groups::{GroupCommand, GroupErrand, GroupReply, GroupSettings};
 use crate::coordinator::machine::{Outcome, Token};
 use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::error_of;
 use crate::coordinator::test_schedule::{Schedule, seeds};
 use crate::env::Random;
+use crate::types::error_code::ErrorCode;
 use crate::types::{Marker, ProducerIdAndEpoch, TransactionVersion};
 
 pub(super) const GROUPS: [&str; 2] = ["g", "h"];
@@ -336,17 +337,15 @@ impl Simulation {
         }
         producer.waits_for = None;
         let Phase::Open { to_go, last } = &mut producer.phase else { return };
-        match ResponseError::try_from_code(codes[0]) {
+        match error_of(codes[0]) {
             None => {
                 let request = last.take().expect("a commit is in flight");
                 *to_go -= 1;
                 self.truth.acknowledged(&request);
             }
-            Some(
-                ResponseError::CoordinatorNotAvailable | ResponseError::ConcurrentTransactions,
-            ) => {}
-            Some(ResponseError::InvalidProducerEpoch) => producer.phase = Phase::Init,
-            Some(ResponseError::InvalidTxnState | ResponseError::TransactionAbortable) => {
+            Some(ErrorCode::CoordinatorNotAvailable | ErrorCode::ConcurrentTransactions) => {}
+            Some(ErrorCode::InvalidProducerEpoch) => producer.phase = Phase::Init,
+            Some(ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable) => {
                 producer.phase = Phase::Abort;
             }
             Some(error) => panic!("a conforming producer received {error:?}"),

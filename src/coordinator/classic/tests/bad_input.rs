@@ -7,23 +7,14 @@ fn a_first_join_that_is_refused_leaves_no_group_behind() {
     let nameless = |consumer: &Consumer| consumer.join_request().with_group_id(text("").into());
     let good = Consumer::new();
     let cases = [
-        (nameless(&good), ResponseError::InvalidGroupId),
-        (good.join_request().with_session_timeout_ms(5_999), ResponseError::InvalidSessionTimeout),
-        (
-            good.join_request().with_session_timeout_ms(1_800_001),
-            ResponseError::InvalidSessionTimeout,
-        ),
-        (good.join_request().with_session_timeout_ms(-1), ResponseError::InvalidSessionTimeout),
-        (
-            good.join_request().with_session_timeout_ms(i32::MIN),
-            ResponseError::InvalidSessionTimeout,
-        ),
-        (good.join_request().with_protocols(Vec::new()), ResponseError::InconsistentGroupProtocol),
-        (
-            good.join_request().with_protocol_type(text("")),
-            ResponseError::InconsistentGroupProtocol,
-        ),
-        (good.join_request().with_member_id(text("stranger")), ResponseError::UnknownMemberId),
+        (nameless(&good), ErrorCode::InvalidGroupId),
+        (good.join_request().with_session_timeout_ms(5_999), ErrorCode::InvalidSessionTimeout),
+        (good.join_request().with_session_timeout_ms(1_800_001), ErrorCode::InvalidSessionTimeout),
+        (good.join_request().with_session_timeout_ms(-1), ErrorCode::InvalidSessionTimeout),
+        (good.join_request().with_session_timeout_ms(i32::MIN), ErrorCode::InvalidSessionTimeout),
+        (good.join_request().with_protocols(Vec::new()), ErrorCode::InconsistentGroupProtocol),
+        (good.join_request().with_protocol_type(text("")), ErrorCode::InconsistentGroupProtocol),
+        (good.join_request().with_member_id(text("stranger")), ErrorCode::UnknownMemberId),
     ];
     for (request, expected) in cases {
         for version in 0..=JOIN {
@@ -67,7 +58,7 @@ fn a_pending_member_with_an_instance_is_refused_and_stays_pending() {
     let mut bench = Bench::new();
     let id = bench.new_member_id(&Consumer::new());
     let refused = bench.join_error(&Consumer::with_instance("i").as_member(&id));
-    assert_eq!(refused.0, ResponseError::UnknownServerError);
+    assert_eq!(refused.0, ErrorCode::UnknownServerError);
     assert_eq!(bench.size(), 0);
     let token = bench.join(&Consumer::new().as_member(&id));
     assert_eq!(bench.joined(token).error_code, 0);
@@ -77,8 +68,8 @@ fn a_pending_member_with_an_instance_is_refused_and_stays_pending() {
 fn an_unknown_instance_of_a_known_member_is_refused() {
     let (mut bench, members) = Bench::stable(2);
     let strange = Consumer { instance: Some("i"), ..members[0].clone() };
-    assert_eq!(bench.join_error(&strange).0, ResponseError::UnknownMemberId);
-    assert_eq!(bench.heartbeat(&strange), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.join_error(&strange).0, ErrorCode::UnknownMemberId);
+    assert_eq!(bench.heartbeat(&strange), Err(ErrorCode::UnknownMemberId));
     assert_eq!(bench.heartbeat(&members[0]), Ok(()));
 }
 
@@ -87,7 +78,7 @@ fn members_of_other_groups_are_strangers() {
     let (mut bench, members) = Bench::stable(1);
     let other = members[0].join_request().with_group_id(text("other").into());
     let token = bench.send_join(JOIN, other);
-    assert_eq!(error(bench.joined(token).error_code), ResponseError::UnknownMemberId);
+    assert_eq!(error(bench.joined(token).error_code), ErrorCode::UnknownMemberId);
     assert_eq!(bench.stepper.machine.classic.len(), 1);
 }
 

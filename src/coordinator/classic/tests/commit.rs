@@ -22,11 +22,11 @@ fn nobody() -> Consumer {
 }
 
 impl Bench {
-    fn check_commit(&mut self, member: &Consumer) -> Result<(), ResponseError> {
+    fn check_commit(&mut self, member: &Consumer) -> Result<(), ErrorCode> {
         self.check_commit_in(9, member)
     }
 
-    fn check_commit_in(&mut self, version: i16, member: &Consumer) -> Result<(), ResponseError> {
+    fn check_commit_in(&mut self, version: i16, member: &Consumer) -> Result<(), ErrorCode> {
         let call = call(version, commit_request(member));
         self.stepper.turn(|groups, turn| classic::check_commit(groups, turn, &call))
     }
@@ -41,11 +41,11 @@ impl Bench {
         classic::offset_expiry(&self.stepper.machine, &GroupId::new(GROUP))
     }
 
-    fn check_delete_offsets(&self) -> Result<(), ResponseError> {
+    fn check_delete_offsets(&self) -> Result<(), ErrorCode> {
         classic::check_delete_offsets(&self.stepper.machine, &GroupId::new(GROUP))
     }
 
-    fn delete(&mut self) -> Result<(), ResponseError> {
+    fn delete(&mut self) -> Result<(), ErrorCode> {
         self.stepper.turn(|groups, turn| classic::delete(groups, turn, &GroupId::new(GROUP)))
     }
 }
@@ -58,13 +58,13 @@ fn members_commit_in_their_generation_only() {
     let in_generation = |generation| Consumer { generation, ..member.clone() };
     for generation in [-1, 0, 2, i32::MIN] {
         let refused = bench.check_commit(&in_generation(generation));
-        assert_eq!(refused, Err(ResponseError::IllegalGeneration), "{generation}");
+        assert_eq!(refused, Err(ErrorCode::IllegalGeneration), "{generation}");
     }
     let stranger = Consumer { generation: 1, ..nobody().as_member("stranger") };
-    assert_eq!(bench.check_commit(&stranger), Err(ResponseError::UnknownMemberId));
-    assert_eq!(bench.check_commit(&nobody()), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.check_commit(&stranger), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(bench.check_commit(&nobody()), Err(ErrorCode::UnknownMemberId));
     let strange = Consumer { instance: Some("i"), ..member.clone() };
-    assert_eq!(bench.check_commit(&strange), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.check_commit(&strange), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_commit_with_an_instance_of_another_member_is_fenced() {
     let mut bench = Bench::new();
     let members = bench.settle(vec![Consumer::with_instance("i"), Consumer::new()]);
     let strange = Consumer { instance: Some("i"), ..members[1].clone() };
-    assert_eq!(bench.check_commit(&strange), Err(ResponseError::FencedInstanceId));
+    assert_eq!(bench.check_commit(&strange), Err(ErrorCode::FencedInstanceId));
 }
 
 #[test]
@@ -86,8 +86,8 @@ fn members_may_commit_before_they_join_again_but_not_before_they_sync() {
     bench.joined(other);
     assert_eq!(bench.state(), "CompletingRebalance");
     let member = Consumer { generation, ..members[1].clone() };
-    assert_eq!(bench.check_commit(&member), Err(ResponseError::RebalanceInProgress));
-    assert_eq!(bench.check_commit(&members[1]), Err(ResponseError::IllegalGeneration));
+    assert_eq!(bench.check_commit(&member), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(bench.check_commit(&members[1]), Err(ErrorCode::IllegalGeneration));
 }
 
 #[test]
@@ -103,12 +103,12 @@ fn a_commit_keeps_the_session_alive() {
 #[test]
 fn without_a_generation_offsets_are_committed_for_an_empty_group_only() {
     let (mut bench, members) = Bench::stable(1);
-    assert_eq!(bench.check_commit(&nobody()), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.check_commit(&nobody()), Err(ErrorCode::UnknownMemberId));
     bench.leave_one(&members[0]);
     assert_eq!(bench.check_commit(&nobody()), Ok(()));
     let named = nobody().as_member("anybody");
     assert_eq!(bench.check_commit(&named), Ok(()), "as Kafka does");
-    assert_eq!(bench.check_commit(&members[0]), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.check_commit(&members[0]), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -118,9 +118,9 @@ fn a_commit_for_a_group_that_does_not_exist_depends_on_generation_and_version() 
     let member = Consumer { generation: 1, ..nobody().as_member("m") };
     for version in 2..9 {
         let refused = bench.check_commit_in(version, &member);
-        assert_eq!(refused, Err(ResponseError::IllegalGeneration));
+        assert_eq!(refused, Err(ErrorCode::IllegalGeneration));
     }
-    assert_eq!(bench.check_commit_in(9, &member), Err(ResponseError::GroupIdNotFound));
+    assert_eq!(bench.check_commit_in(9, &member), Err(ErrorCode::GroupIdNotFound));
     assert_eq!(bench.state(), "Dead");
 }
 
@@ -157,7 +157,7 @@ fn what_is_no_consumer_subscribes_to_nothing_and_keeps_its_offsets() {
     bench.joined(token);
     assert!(!bench.is_subscribed("t"));
     assert_eq!(bench.offset_expiry(), OffsetExpiry::Never);
-    assert_eq!(bench.check_delete_offsets(), Err(ResponseError::NonEmptyGroup));
+    assert_eq!(bench.check_delete_offsets(), Err(ErrorCode::NonEmptyGroup));
 }
 
 #[test]
@@ -186,15 +186,15 @@ fn offsets_of_a_rebalancing_group_do_not_expire() {
 #[test]
 fn only_an_empty_group_is_deleted_and_nothing_of_it_is_left() {
     let (mut bench, members) = Bench::stable(1);
-    assert_eq!(bench.delete(), Err(ResponseError::NonEmptyGroup));
+    assert_eq!(bench.delete(), Err(ErrorCode::NonEmptyGroup));
     bench.leave_one(&members[0]);
     let pending = bench.new_member_id(&Consumer::new());
     assert_eq!(bench.delete(), Ok(()));
     assert_eq!((bench.state(), bench.written()), ("Dead", None));
     assert!(bench.stepper.log.compacted().is_empty());
-    assert_eq!(bench.delete(), Err(ResponseError::GroupIdNotFound));
+    assert_eq!(bench.delete(), Err(ErrorCode::GroupIdNotFound));
     let refused = bench.join_error(&Consumer::new().as_member(&pending));
-    assert_eq!(refused.0, ResponseError::UnknownMemberId);
+    assert_eq!(refused.0, ErrorCode::UnknownMemberId);
     bench.stepper.advance_ms(u64::from(u32::MAX));
 }
 
@@ -214,7 +214,7 @@ fn in_a_transaction_neither_the_state_nor_a_missing_name_stands_in_the_way() {
     assert_eq!(check(&bench, &nobody()), Ok(()), "old versions have no member id");
     for generation in [-1, 1, 3] {
         let refused = check(&bench, &Consumer { generation, ..member.clone() });
-        assert_eq!(refused, Err(ResponseError::IllegalGeneration), "{generation}");
+        assert_eq!(refused, Err(ErrorCode::IllegalGeneration), "{generation}");
     }
     for stranger in [
         Consumer { generation: 2, ..nobody() },
@@ -222,7 +222,7 @@ fn in_a_transaction_neither_the_state_nor_a_missing_name_stands_in_the_way() {
         Consumer { instance: Some("i"), ..member.clone() },
         nobody().as_member("stranger"),
     ] {
-        assert_eq!(check(&bench, &stranger), Err(ResponseError::UnknownMemberId));
+        assert_eq!(check(&bench, &stranger), Err(ErrorCode::UnknownMemberId));
     }
     let token = bench.join(&members[0]);
     assert_eq!((bench.state(), check(&bench, &members[1])), ("PreparingRebalance", Ok(())));
@@ -243,5 +243,5 @@ fn in_a_transaction_an_instance_of_another_member_is_fenced() {
         .with_member_id(text(&members[1].member_id))
         .with_group_instance_id(Some(text("i")));
     let refused = classic::check_commit_in_transaction(&bench.stepper.machine, &request);
-    assert_eq!(refused, Err(ResponseError::FencedInstanceId));
+    assert_eq!(refused, Err(ErrorCode::FencedInstanceId));
 }

@@ -13,7 +13,7 @@ fn a_group_that_is_handed_over_leaves_no_caller_waiting_and_no_timer_behind() {
     let group = GroupId::new(GROUP);
     let ended = bench.stepper.turn(|groups, turn| classic::end(groups, turn, &group));
     let ended = ended.expect("a group");
-    assert_eq!(error(bench.joined(token).error_code), ResponseError::RebalanceInProgress);
+    assert_eq!(error(bench.joined(token).error_code), ErrorCode::RebalanceInProgress);
     assert_eq!((bench.state(), bench.written()), ("Dead", None));
     assert_eq!((ended.generation, ended.protocol.as_deref()), (2, Some("range")));
     assert!(ended.has_consumers() && !ended.is_empty());
@@ -36,7 +36,7 @@ fn members_that_wait_for_an_assignment_are_told_of_the_hand_over() {
     let token = bench.sync(&follower, &[]);
     let group = GroupId::new(GROUP);
     bench.stepper.turn(|groups, turn| classic::end(groups, turn, &group)).expect("a group");
-    assert_eq!(error(bench.synced(token).error_code), ResponseError::RebalanceInProgress);
+    assert_eq!(error(bench.synced(token).error_code), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_group_that_is_taken_back_is_stable_and_may_rebalance() {
     bench.stepper.restart();
     assert_eq!(bench.heartbeat(&of("a")), Ok(()));
     bench.stepper.turn(|groups, turn| classic::rebalance(groups, turn, &group, "downgraded"));
-    assert_eq!(bench.heartbeat(&of("a")), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&of("a")), Err(ErrorCode::RebalanceInProgress));
     bench.stepper.advance_ms(SESSION_MS as u64);
     assert_eq!(bench.state(), "Empty", "session timers are running");
 }

@@ -11,7 +11,7 @@ fn heartbeats_keep_a_session_alive() {
     }
     bench.stepper.advance_ms(SESSION_MS as u64);
     assert_eq!((bench.state(), bench.size()), ("Empty", 0));
-    assert_eq!(bench.heartbeat(&members[0]), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn the_others_join_again_when_a_member_was_not_heard_of() {
     let (mut bench, members) = Bench::stable(2);
     bench.pass_ms(SESSION_MS as u64, &[&members[1]]);
     assert_eq!((bench.state(), bench.size()), ("PreparingRebalance", 1));
-    assert_eq!(bench.heartbeat(&members[1]), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&members[1]), Err(ErrorCode::RebalanceInProgress));
     let token = bench.join(&members[1]);
     let answer = bench.joined(token);
     assert_eq!((answer.generation_id, &*answer.leader), (3, &*members[1].member_id));
@@ -31,7 +31,7 @@ fn while_members_join_a_heartbeat_keeps_the_session_and_says_so() {
     bench.join(&members[0]);
     for _ in 0..5 {
         bench.stepper.advance_ms(SESSION_MS as u64 - 1);
-        assert_eq!(bench.heartbeat(&members[1]), Err(ResponseError::RebalanceInProgress));
+        assert_eq!(bench.heartbeat(&members[1]), Err(ErrorCode::RebalanceInProgress));
     }
     assert_eq!(bench.size(), 2);
 }
@@ -64,13 +64,13 @@ fn a_heartbeat_must_name_member_and_generation() {
     let (mut bench, members) = Bench::stable(1);
     let good = || heartbeat_request(&members[0]);
     let cases = [
-        (good().with_member_id(text("stranger")), ResponseError::UnknownMemberId),
-        (good().with_member_id(text("")), ResponseError::UnknownMemberId),
-        (good().with_group_id(text("other").into()), ResponseError::UnknownMemberId),
-        (good().with_group_id(text("").into()), ResponseError::InvalidGroupId),
-        (good().with_generation_id(0), ResponseError::IllegalGeneration),
-        (good().with_generation_id(2), ResponseError::IllegalGeneration),
-        (good().with_group_instance_id(Some(text("i"))), ResponseError::UnknownMemberId),
+        (good().with_member_id(text("stranger")), ErrorCode::UnknownMemberId),
+        (good().with_member_id(text("")), ErrorCode::UnknownMemberId),
+        (good().with_group_id(text("other").into()), ErrorCode::UnknownMemberId),
+        (good().with_group_id(text("").into()), ErrorCode::InvalidGroupId),
+        (good().with_generation_id(0), ErrorCode::IllegalGeneration),
+        (good().with_generation_id(2), ErrorCode::IllegalGeneration),
+        (good().with_group_instance_id(Some(text("i"))), ErrorCode::UnknownMemberId),
     ];
     for (request, expected) in cases {
         assert_eq!(error(bench.send_heartbeat(request.clone())), expected, "{request:?}");

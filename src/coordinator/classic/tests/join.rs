@@ -59,7 +59,7 @@ fn a_pending_member_that_does_not_come_back_is_forgotten_after_its_session_timeo
     let id = bench.new_member_id(&consumer);
     bench.stepper.advance_ms(SESSION_MS as u64);
     let refused = bench.join_error(&consumer.as_member(&id));
-    assert_eq!(refused, (ResponseError::UnknownMemberId, id));
+    assert_eq!(refused, (ErrorCode::UnknownMemberId, id));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_second_member_makes_the_first_one_join_again() {
     assert_eq!(bench.state(), "Stable", "a pending member triggers no rebalance");
     let second = bench.join(&second.as_member(&id));
     assert_eq!(bench.state(), "PreparingRebalance");
-    assert_eq!(bench.heartbeat(&members[0]), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
     assert!(bench.join_answer(second).is_none());
     let first = bench.join(&members[0]);
     let (first, second) = (bench.joined(first), bench.joined(second));
@@ -98,7 +98,7 @@ fn who_does_not_join_again_within_the_rebalance_timeout_is_out() {
     bench.pass_ms(1, &[]);
     let answer = bench.joined(token);
     assert_eq!((answer.generation_id, answer.members.len()), (3, 1));
-    assert_eq!(bench.heartbeat(&members[1]), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.heartbeat(&members[1]), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_new_member_is_waited_for_no_longer_than_five_minutes() {
     assert!(bench.join_answer(token).is_none());
     bench.pass_ms(1, &[&members[0]]);
     let answer = bench.joined(token);
-    assert_eq!(error(answer.error_code), ResponseError::UnknownMemberId);
+    assert_eq!(error(answer.error_code), ErrorCode::UnknownMemberId);
     assert_eq!(&*answer.member_id, "", "the client must rejoin without a member id");
 }
 
@@ -203,7 +203,7 @@ fn while_members_sync_a_changed_join_begins_another_rebalance() {
     let changed = Consumer { protocols: vec![("range", topics(&["u"]))], ..members[1].clone() };
     let token = bench.join(&changed);
     assert_eq!(bench.state(), "PreparingRebalance");
-    assert_eq!(error(bench.synced(waiting).error_code), ResponseError::RebalanceInProgress);
+    assert_eq!(error(bench.synced(waiting).error_code), ErrorCode::RebalanceInProgress);
     let leader = bench.join(&members[0]);
     assert_eq!(bench.joined(leader).generation_id, generation + 1);
     assert_eq!(bench.joined(token).generation_id, generation + 1);
@@ -214,7 +214,7 @@ fn a_join_that_is_sent_again_takes_the_place_of_the_first() {
     let (mut bench, members) = Bench::stable(2);
     let first = bench.join(&members[0]);
     let again = bench.join(&members[0]);
-    assert_eq!(error(bench.joined(first).error_code), ResponseError::RebalanceInProgress);
+    assert_eq!(error(bench.joined(first).error_code), ErrorCode::RebalanceInProgress);
     let follower = bench.join(&members[1]);
     assert_eq!(bench.joined(again).error_code, 0);
     assert_eq!(bench.joined(follower).error_code, 0);
@@ -268,7 +268,7 @@ fn a_group_that_is_left_during_its_first_wait_becomes_empty_when_that_ends() {
     let member = consumer.as_member(&id);
     let token = bench.join(&member);
     assert_eq!(bench.leave_one(&member), 0);
-    assert_eq!(error(bench.joined(token).error_code), ResponseError::UnknownMemberId);
+    assert_eq!(error(bench.joined(token).error_code), ErrorCode::UnknownMemberId);
     bench.stepper.advance_ms(3_000);
     assert_eq!((bench.state(), bench.group().generation), ("Empty", 1));
 }
@@ -296,13 +296,13 @@ fn members_vote_for_a_protocol_that_all_of_them_speak() {
 fn a_member_that_shares_no_protocol_or_type_is_refused() {
     let (mut bench, members) = Bench::stable(1);
     let foreign = Consumer::speaking(&["roundrobin"]);
-    assert_eq!(bench.join_error(&foreign).0, ResponseError::InconsistentGroupProtocol);
+    assert_eq!(bench.join_error(&foreign).0, ErrorCode::InconsistentGroupProtocol);
     let connect = Consumer { protocol_type: "connect", ..Consumer::new() };
-    assert_eq!(bench.join_error(&connect).0, ResponseError::InconsistentGroupProtocol);
+    assert_eq!(bench.join_error(&connect).0, ErrorCode::InconsistentGroupProtocol);
     assert_eq!(bench.heartbeat(&members[0]), Ok(()), "other members are unaffected");
     let changed = Consumer { protocols: foreign.protocols, ..members[0].clone() };
     let (refused, id) = bench.join_error(&changed);
-    assert_eq!((refused, &id), (ResponseError::InconsistentGroupProtocol, &members[0].member_id));
+    assert_eq!((refused, &id), (ErrorCode::InconsistentGroupProtocol, &members[0].member_id));
 }
 
 #[test]
@@ -319,7 +319,7 @@ fn a_full_group_takes_no_new_members() {
     let mut bench = Bench::with(GroupSettings { group_max_size: 2, ..GroupSettings::default() });
     let members = bench.settle(vec![Consumer::new(); 2]);
     let refused = bench.join_error(&Consumer::new());
-    assert_eq!(refused, (ResponseError::GroupMaxSizeReached, String::new()));
+    assert_eq!(refused, (ErrorCode::GroupMaxSizeReached, String::new()));
     assert_eq!(bench.state(), "Stable");
     let tokens = [bench.join(&members[0]), bench.join(&members[1])];
     for token in tokens {
@@ -333,7 +333,7 @@ fn while_members_join_a_group_that_is_too_large_loses_the_last_of_them() {
     let settings = GroupSettings { group_max_size: 2, ..GroupSettings::default() };
     bench.stepper.machine.settings = Arc::new(settings);
     let tokens = [bench.join(&members[0]), bench.join(&members[1])];
-    assert_eq!(bench.join_error(&members[2]).0, ResponseError::GroupMaxSizeReached);
+    assert_eq!(bench.join_error(&members[2]).0, ErrorCode::GroupMaxSizeReached);
     for token in tokens {
         assert_eq!(bench.joined(token).generation_id, 3);
     }

@@ -24,7 +24,7 @@ fn the_last_member_leaves_an_empty_group_that_is_written_down() {
 fn the_others_join_again_when_a_member_leaves() {
     let (mut bench, members) = Bench::stable(2);
     assert_eq!(bench.leave_one(&members[0]), 0);
-    assert_eq!(bench.heartbeat(&members[1]), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&members[1]), Err(ErrorCode::RebalanceInProgress));
     let token = bench.join(&members[1]);
     assert_eq!(&*bench.joined(token).leader, members[1].member_id);
 }
@@ -117,9 +117,9 @@ fn nobody_leaves_a_group_that_does_not_exist() {
     assert_eq!(outcomes, [UNKNOWN, UNKNOWN]);
     let nameless = leave_request(&[("a", None)]).with_group_id(text("").into());
     let answer = bench.leave(LEAVE, nameless.clone());
-    assert_eq!(error(answer.error_code), ResponseError::InvalidGroupId);
+    assert_eq!(error(answer.error_code), ErrorCode::InvalidGroupId);
     let answer = bench.leave(0, nameless);
-    assert_eq!(error(answer.error_code), ResponseError::InvalidGroupId);
+    assert_eq!(error(answer.error_code), ErrorCode::InvalidGroupId);
     assert_eq!(bench.state(), "Dead");
 }
 

@@ -17,7 +17,6 @@ mod sync;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -35,6 +34,8 @@ use crate::coordinator::groups::{
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::ClassicGroupValue;
 use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::error_of;
+use crate::types::error_code::ErrorCode;
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
@@ -172,7 +173,7 @@ impl Bench {
     fn new_member_id(&mut self, consumer: &Consumer) -> String {
         let token = self.join(consumer);
         let answer = self.joined(token);
-        assert_eq!(answer.error_code, ResponseError::MemberIdRequired.code());
+        assert_eq!(answer.error_code, ErrorCode::MemberIdRequired.number());
         answer.member_id.to_string()
     }
 
@@ -199,7 +200,7 @@ impl Bench {
 
     /// Sends a JoinGroup that must fail immediately.
     #[track_caller]
-    fn join_error(&mut self, consumer: &Consumer) -> (ResponseError, String) {
+    fn join_error(&mut self, consumer: &Consumer) -> (ErrorCode, String) {
         let token = self.join(consumer);
         let answer = self.joined(token);
         assert_eq!(answer.generation_id, -1);
@@ -228,7 +229,7 @@ impl Bench {
     }
 
     #[track_caller]
-    fn sync_error(&mut self, request: SyncGroupRequest) -> ResponseError {
+    fn sync_error(&mut self, request: SyncGroupRequest) -> ErrorCode {
         let token = self.send_sync(request);
         let answer = self.synced(token);
         assert!(answer.assignment.is_empty());
@@ -242,7 +243,7 @@ impl Bench {
         }
     }
 
-    fn heartbeat(&mut self, member: &Consumer) -> Result<(), ResponseError> {
+    fn heartbeat(&mut self, member: &Consumer) -> Result<(), ErrorCode> {
         match self.send_heartbeat(heartbeat_request(member)) {
             0 => Ok(()),
             code => Err(error(code)),
@@ -341,8 +342,8 @@ fn text(text: &str) -> StrBytes {
 }
 
 #[track_caller]
-fn error(code: i16) -> ResponseError {
-    ResponseError::try_from_code(code).expect("an error")
+fn error(code: i16) -> ErrorCode {
+    error_of(code).expect("an error")
 }
 
 /// A subscription of version 0.

@@ -11,7 +11,7 @@ fn a_group_waits_for_so_many_ids_and_the_oldest_makes_way() {
     assert_eq!(bench.group().pending.iter().count(), PENDING_MAX);
     for forgotten in &ids[..2] {
         let refused = bench.join_error(&Consumer::new().as_member(forgotten));
-        assert_eq!(refused, (ResponseError::UnknownMemberId, forgotten.clone()));
+        assert_eq!(refused, (ErrorCode::UnknownMemberId, forgotten.clone()));
     }
     let newest = bench.join(&Consumer::new().as_member(&ids[PENDING_MAX + 1]));
     let first = bench.join(&members[0]);

@@ -147,7 +147,7 @@ impl World {
             client.consumer.generation = answer.generation_id;
             client.phase = Phase::Syncs;
             self.note_generation(&answer);
-        } else if answer.error_code == ResponseError::MemberIdRequired.code() {
+        } else if answer.error_code == ErrorCode::MemberIdRequired.number() {
             client.consumer.member_id = answer.member_id.to_string();
             client.phase = Phase::Joins;
         } else {
@@ -197,17 +197,17 @@ impl World {
     }
 
     /// Reacts to an error code as a client does.
-    fn obey(&mut self, at: usize, outcome: Result<(), ResponseError>) {
+    fn obey(&mut self, at: usize, outcome: Result<(), ErrorCode>) {
         let client = &mut self.clients[at];
         match outcome {
             Ok(()) => {}
-            Err(ResponseError::RebalanceInProgress) => client.phase = Phase::Joins,
-            Err(ResponseError::UnknownMemberId | ResponseError::IllegalGeneration) => {
+            Err(ErrorCode::RebalanceInProgress) => client.phase = Phase::Joins,
+            Err(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => {
                 client.consumer.member_id.clear();
                 client.phase = Phase::Joins;
             }
             // Fatal for the client; the application must start a new one.
-            Err(ResponseError::FencedInstanceId) => {
+            Err(ErrorCode::FencedInstanceId) => {
                 client.consumer.member_id.clear();
                 client.phase = Phase::Gone;
             }

@@ -82,7 +82,7 @@ fn sessions_begin_again_with_a_restart() {
     bench.stepper.advance_ms(SESSION_MS as u64 - 1);
     assert_eq!(bench.heartbeat(&members[0]), Ok(()));
     bench.stepper.advance_ms(1);
-    assert_eq!(bench.heartbeat(&members[0]), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(bench.size(), 1);
 }
 
@@ -94,8 +94,8 @@ fn a_restart_in_the_middle_of_a_rebalance_goes_back_to_the_last_generation() {
     bench.stepper.restart();
     assert_eq!((bench.state(), bench.group().generation), ("Stable", 2));
     let newer = Consumer { generation: 3, ..members[1].clone() };
-    assert_eq!(bench.heartbeat(&newer), Err(ResponseError::IllegalGeneration));
-    assert_eq!(bench.sync_error(sync_request(&newer, &[])), ResponseError::IllegalGeneration);
+    assert_eq!(bench.heartbeat(&newer), Err(ErrorCode::IllegalGeneration));
+    assert_eq!(bench.sync_error(sync_request(&newer, &[])), ErrorCode::IllegalGeneration);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn pending_ids_are_lost_with_a_restart() {
     let id = bench.new_member_id(&Consumer::new());
     bench.stepper.restart();
     let refused = bench.join_error(&Consumer::new().as_member(&id));
-    assert_eq!(refused.0, ResponseError::UnknownMemberId);
+    assert_eq!(refused.0, ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_group_that_is_too_large_after_a_restart_rebalances() {
     bench.stepper.machine.settings = Arc::new(settings);
     bench.stepper.restart();
     assert_eq!(bench.state(), "PreparingRebalance");
-    assert_eq!(bench.heartbeat(&members[0]), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
 }
 
 #[test]

@@ -66,12 +66,12 @@ fn the_old_id_of_an_instance_is_fenced() {
     let (mut bench, _, b) = stable();
     let token = bench.join(&restarted(&b));
     bench.joined(token);
-    assert_eq!(bench.join_error(&b).0, ResponseError::FencedInstanceId);
-    assert_eq!(bench.heartbeat(&b), Err(ResponseError::FencedInstanceId));
-    assert_eq!(bench.sync_error(sync_request(&b, &[])), ResponseError::FencedInstanceId);
-    assert_eq!(bench.leave_one(&b), ResponseError::FencedInstanceId.code());
+    assert_eq!(bench.join_error(&b).0, ErrorCode::FencedInstanceId);
+    assert_eq!(bench.heartbeat(&b), Err(ErrorCode::FencedInstanceId));
+    assert_eq!(bench.sync_error(sync_request(&b, &[])), ErrorCode::FencedInstanceId);
+    assert_eq!(bench.leave_one(&b), ErrorCode::FencedInstanceId.number());
     let nameless = Consumer { instance: None, ..b };
-    assert_eq!(bench.heartbeat(&nameless), Err(ResponseError::UnknownMemberId));
+    assert_eq!(bench.heartbeat(&nameless), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn an_old_request_that_waits_is_fenced_when_its_instance_restarts() {
     let old = bench.join(&a);
     let new = bench.join(&restarted(&a));
     let answer = bench.joined(old);
-    assert_eq!(error(answer.error_code), ResponseError::FencedInstanceId);
+    assert_eq!(error(answer.error_code), ErrorCode::FencedInstanceId);
     assert_eq!(&*answer.member_id, a.member_id);
     assert!(bench.join_answer(new).is_none());
     let other = bench.join(&b);
@@ -95,7 +95,7 @@ fn a_restart_while_the_leader_assigns_begins_another_rebalance() {
     let _ = tokens.map(|token| bench.joined(token));
     let waiting = bench.sync(&Consumer { generation: 3, ..b.clone() }, &[]);
     let token = bench.join(&restarted(&b));
-    assert_eq!(error(bench.synced(waiting).error_code), ResponseError::FencedInstanceId);
+    assert_eq!(error(bench.synced(waiting).error_code), ErrorCode::FencedInstanceId);
     assert_eq!(bench.state(), "PreparingRebalance");
     let leader = bench.join(&a);
     assert_eq!(bench.joined(token).generation_id, 4);
@@ -150,7 +150,7 @@ fn two_instances_of_one_name_fence_each_other_but_never_both_own_it() {
     let token = bench.join(&restarted(&b));
     let second = bench.joined(token).member_id;
     let as_member = |id: &str| Consumer { generation: 2, ..b.as_member(id) };
-    assert_eq!(bench.heartbeat(&as_member(&first)), Err(ResponseError::FencedInstanceId));
+    assert_eq!(bench.heartbeat(&as_member(&first)), Err(ErrorCode::FencedInstanceId));
     assert_eq!(bench.heartbeat(&as_member(&second)), Ok(()));
     assert_eq!(bench.size(), 2);
 }
@@ -160,8 +160,8 @@ fn an_administrator_takes_out_whoever_goes_by_a_name() {
     let (mut bench, a, b) = stable();
     let answer = bench.leave(LEAVE, leave_request(&[("", Some("b"))]));
     assert_eq!(answer.members[0].error_code, 0);
-    assert_eq!(bench.heartbeat(&b), Err(ResponseError::UnknownMemberId));
-    assert_eq!(bench.heartbeat(&a), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&b), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(bench.heartbeat(&a), Err(ErrorCode::RebalanceInProgress));
 }
 
 #[test]

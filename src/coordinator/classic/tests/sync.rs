@@ -73,8 +73,8 @@ fn who_does_not_sync_within_the_rebalance_timeout_is_out() {
     assert_eq!((bench.state(), bench.size()), ("Stable", 2));
     bench.pass_ms(1, &[]);
     assert_eq!((bench.state(), bench.size()), ("PreparingRebalance", 1));
-    assert_eq!(bench.heartbeat(&members[1]), Err(ResponseError::UnknownMemberId));
-    assert_eq!(bench.heartbeat(&members[0]), Err(ResponseError::RebalanceInProgress));
+    assert_eq!(bench.heartbeat(&members[1]), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_leader_that_does_not_assign_in_time_is_out_and_its_followers_join_again() {
     let (mut bench, members) = completing();
     let follower = bench.sync(&members[1], &[]);
     bench.pass_ms(REBALANCE_MS as u64, &[&members[0]]);
-    assert_eq!(error(bench.synced(follower).error_code), ResponseError::RebalanceInProgress);
+    assert_eq!(error(bench.synced(follower).error_code), ErrorCode::RebalanceInProgress);
     let token = bench.join(&members[1]);
     let answer = bench.joined(token);
     assert_eq!(&*answer.leader, members[1].member_id);
@@ -117,7 +117,7 @@ fn a_sync_that_is_sent_again_takes_the_place_of_the_first() {
     let (mut bench, members) = completing();
     let first = bench.sync(&members[1], &[]);
     let again = bench.sync(&members[1], &[]);
-    assert_eq!(error(bench.synced(first).error_code), ResponseError::RebalanceInProgress);
+    assert_eq!(error(bench.synced(first).error_code), ErrorCode::RebalanceInProgress);
     bench.sync(&members[0], &parts(&members));
     assert_eq!(bench.synced(again).error_code, 0);
 }
@@ -127,7 +127,7 @@ fn while_members_join_a_sync_is_told_so() {
     let (mut bench, members) = Bench::stable(2);
     bench.join(&members[0]);
     let request = sync_request(&members[1], &[]);
-    assert_eq!(bench.sync_error(request), ResponseError::RebalanceInProgress);
+    assert_eq!(bench.sync_error(request), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
@@ -135,18 +135,15 @@ fn a_sync_must_name_member_generation_and_protocol() {
     let (mut bench, members) = completing();
     let good = || sync_request(&members[0], &[]);
     let cases = [
-        (good().with_member_id(text("stranger")), ResponseError::UnknownMemberId),
-        (good().with_group_id(text("other").into()), ResponseError::UnknownMemberId),
-        (good().with_group_id(text("").into()), ResponseError::InvalidGroupId),
-        (good().with_generation_id(2), ResponseError::IllegalGeneration),
-        (good().with_generation_id(4), ResponseError::IllegalGeneration),
-        (good().with_generation_id(-1), ResponseError::IllegalGeneration),
-        (
-            good().with_protocol_type(Some(text("connect"))),
-            ResponseError::InconsistentGroupProtocol,
-        ),
-        (good().with_protocol_name(Some(text("sticky"))), ResponseError::InconsistentGroupProtocol),
-        (good().with_group_instance_id(Some(text("i"))), ResponseError::UnknownMemberId),
+        (good().with_member_id(text("stranger")), ErrorCode::UnknownMemberId),
+        (good().with_group_id(text("other").into()), ErrorCode::UnknownMemberId),
+        (good().with_group_id(text("").into()), ErrorCode::InvalidGroupId),
+        (good().with_generation_id(2), ErrorCode::IllegalGeneration),
+        (good().with_generation_id(4), ErrorCode::IllegalGeneration),
+        (good().with_generation_id(-1), ErrorCode::IllegalGeneration),
+        (good().with_protocol_type(Some(text("connect"))), ErrorCode::InconsistentGroupProtocol),
+        (good().with_protocol_name(Some(text("sticky"))), ErrorCode::InconsistentGroupProtocol),
+        (good().with_group_instance_id(Some(text("i"))), ErrorCode::UnknownMemberId),
     ];
     for (request, expected) in cases {
         assert_eq!(bench.sync_error(request.clone()), expected, "{request:?}");

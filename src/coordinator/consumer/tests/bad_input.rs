@@ -1,8 +1,7 @@
 //! Invalid requests get Kafka's error code and change no state.
 
-use kafka_protocol::ResponseError as E;
-
 use super::*;
+use crate::types::error_code::ErrorCode as E;
 
 #[test]
 fn fields_that_must_be_set_are_asked_for() {

@@ -1,6 +1,5 @@
 //! Validation of offset commits and fetches in a consumer group.
 
-use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -13,6 +12,8 @@ use kafka_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 use super::*;
 use crate::coordinator::consumer;
 use crate::coordinator::groups::GroupTurn;
+use crate::coordinator::test_groups::error_of;
+use crate::types::error_code::ErrorCode as E;
 
 fn commit(bench: &mut Bench, version: i16, member: &str, epoch: i32, at: i32) -> Option<E> {
     let partition = OffsetCommitRequestPartition::default()
@@ -30,7 +31,7 @@ fn commit(bench: &mut Bench, version: i16, member: &str, epoch: i32, at: i32) ->
     let call = Call { version, client: client(), request };
     match bench.stepper.ask(GroupCommand::CommitOffsets(call)) {
         GroupReply::CommitOffsets(response) => {
-            E::try_from_code(response.topics[0].partitions[0].error_code)
+            error_of(response.topics[0].partitions[0].error_code)
         }
         other => panic!("{other:?}"),
     }
@@ -44,7 +45,7 @@ fn fetch(bench: &mut Bench, member: Option<&str>, epoch: i32) -> Option<E> {
         .with_topics(None);
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable: false };
     match bench.stepper.ask(command) {
-        GroupReply::FetchOffsets(response) => E::try_from_code(response.error_code),
+        GroupReply::FetchOffsets(response) => error_of(response.error_code),
         other => panic!("{other:?}"),
     }
 }

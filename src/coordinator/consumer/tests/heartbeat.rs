@@ -1,10 +1,9 @@
 //! ConsumerGroupHeartbeat: joining, reconciling and leaving.
 
-use kafka_protocol::ResponseError;
-
 use super::*;
 use crate::coordinator::GroupId;
 use crate::metadata::ConfigResource;
+use crate::types::error_code::ErrorCode;
 
 #[test]
 fn the_first_member_is_given_everything_with_its_join() {
@@ -115,7 +114,7 @@ fn a_member_whose_answer_was_lost_may_come_with_the_epoch_before() {
     assert_eq!((before.epoch, a.epoch), (2, 3));
 
     assert_eq!(bench.send(before.owning()).member_epoch, 3);
-    let fenced = Some(ResponseError::FencedMemberEpoch);
+    let fenced = Some(ErrorCode::FencedMemberEpoch);
     assert_eq!(bench.error(before.delta()), fenced, "the request omits the owned partitions");
     let mut greedy = before.clone();
     greedy.owned.insert((a.owned.first().expect("some").0, 3));
@@ -186,7 +185,7 @@ fn a_group_is_deleted_with_kafkas_tombstones() {
     bench.join(&mut a);
     let delete = || GroupCommand::DeleteGroup(GroupId::new(GROUP));
     let GroupReply::DeleteGroup(result) = bench.stepper.ask(delete()) else { panic!() };
-    assert_eq!(result.error_code, ResponseError::NonEmptyGroup.code());
+    assert_eq!(result.error_code, ErrorCode::NonEmptyGroup.number());
     bench.send(Consumer { epoch: -1, ..a.clone() }.delta());
     let mark = bench.mark();
     let GroupReply::DeleteGroup(result) = bench.stepper.ask(delete()) else { panic!() };
@@ -212,7 +211,7 @@ fn a_full_group_refuses_new_members_only() {
     bench.stepper.topic("t", 1);
     let mut a = Consumer::new("a", &["t"]);
     bench.join(&mut a);
-    let full = Some(ResponseError::GroupMaxSizeReached);
+    let full = Some(ErrorCode::GroupMaxSizeReached);
     assert_eq!(bench.error(Consumer::new("b", &["t"]).full()), full);
     bench.beat(&mut a);
     bench.join(&mut a);

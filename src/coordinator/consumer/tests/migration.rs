@@ -1,7 +1,6 @@
 //! Classic members in consumer groups, and online upgrade and downgrade.
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -15,6 +14,8 @@ use crate::coordinator::groups::Migration;
 use crate::coordinator::migration::consumer_protocol::{
     NamedPartitions, read_assignment, write_assignment,
 };
+use crate::coordinator::test_groups::error_of;
+use crate::types::error_code::ErrorCode as E;
 
 const CLASSIC_SESSION_MS: i32 = 10_000;
 
@@ -94,7 +95,7 @@ impl Bench {
             .with_generation_id(member.generation);
         let call = Call { version: 4, client: client(), request };
         match self.stepper.ask(GroupCommand::Heartbeat(call)) {
-            GroupReply::Heartbeat(response) => E::try_from_code(response.error_code),
+            GroupReply::Heartbeat(response) => error_of(response.error_code),
             other => panic!("{other:?}"),
         }
     }
@@ -115,7 +116,7 @@ impl Bench {
             LeaveGroupRequest::default().with_group_id(text(GROUP).into()).with_members(vec![who]);
         let call = Call { version: 5, client: client(), request };
         match self.stepper.ask(GroupCommand::Leave(call)) {
-            GroupReply::Leave(response) => E::try_from_code(response.members[0].error_code),
+            GroupReply::Leave(response) => error_of(response.members[0].error_code),
             other => panic!("{other:?}"),
         }
     }
@@ -123,7 +124,7 @@ impl Bench {
     /// Sends JoinGroup and SyncGroup for a classic member of a consumer group.
     fn rejoin(&mut self, member: &mut Classic) {
         let mut response = joined(self.stepper.ask(member.join()));
-        if response.error_code == E::MemberIdRequired.code() {
+        if response.error_code == E::MemberIdRequired.number() {
             member.id = response.member_id.to_string();
             response = joined(self.stepper.ask(member.join()));
         }
@@ -266,7 +267,7 @@ fn classic_members_join_a_group_of_the_new_protocol_unless_that_is_disabled() {
     bench.join(&mut new);
     let mut old = Classic::new();
     let first = joined(bench.stepper.ask(old.join()));
-    assert_eq!(first.error_code, E::MemberIdRequired.code());
+    assert_eq!(first.error_code, E::MemberIdRequired.number());
     assert!(!first.member_id.is_empty());
     bench.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.len()), (3, 0));
@@ -279,7 +280,7 @@ fn classic_members_join_a_group_of_the_new_protocol_unless_that_is_disabled() {
     let mut bench = with_topic(disabled);
     bench.join(&mut Consumer::new("n", &["t"]));
     let response = joined(bench.stepper.ask(Classic::new().join()));
-    assert_eq!(response.error_code, E::InconsistentGroupProtocol.code());
+    assert_eq!(response.error_code, E::InconsistentGroupProtocol.number());
 }
 
 #[test]
@@ -306,15 +307,15 @@ fn requests_of_the_classic_protocol_are_checked() {
     bench.rejoin(&mut old);
     let of_new = Classic { id: "n".to_owned(), generation: 2, ..Classic::new() };
     assert_eq!(bench.heartbeat(&of_new), Some(E::UnknownMemberId), "not a classic member");
-    assert_eq!(bench.ask_sync(of_new.sync()).error_code, E::UnknownMemberId.code());
+    assert_eq!(bench.ask_sync(of_new.sync()).error_code, E::UnknownMemberId.number());
     let stranger = Classic { id: "x".to_owned(), ..old.clone() };
     assert_eq!(bench.heartbeat(&stranger), Some(E::UnknownMemberId));
     assert_eq!(bench.leave("x", None), Some(E::UnknownMemberId));
     let ahead = Classic { generation: 9, ..old.clone() };
     assert_eq!(bench.heartbeat(&ahead), Some(E::IllegalGeneration));
-    assert_eq!(bench.ask_sync(ahead.sync()).error_code, E::IllegalGeneration.code());
+    assert_eq!(bench.ask_sync(ahead.sync()).error_code, E::IllegalGeneration.number());
     let other = old.sync().with_protocol_name(Some(text("range")));
-    assert_eq!(bench.ask_sync(other).error_code, E::InconsistentGroupProtocol.code());
+    assert_eq!(bench.ask_sync(other).error_code, E::InconsistentGroupProtocol.number());
     let mark = bench.mark();
     for break_it in [
         |request: &mut JoinGroupRequest| request.protocol_type = text("connect"),

@@ -20,7 +20,6 @@ mod timeouts;
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicName as WireTopicName,
@@ -35,7 +34,9 @@ use crate::coordinator::groups::{
 use crate::coordinator::machine::Machine;
 use crate::coordinator::records::GroupRecord;
 use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::error_of;
 use crate::types::TopicId;
+use crate::types::error_code::ErrorCode;
 
 const GROUP: &str = "g";
 const REBALANCE_MS: i32 = 60_000;
@@ -172,8 +173,8 @@ impl Bench {
         }
     }
 
-    fn error(&mut self, request: ConsumerGroupHeartbeatRequest) -> Option<ResponseError> {
-        ResponseError::try_from_code(self.send(request).error_code)
+    fn error(&mut self, request: ConsumerGroupHeartbeatRequest) -> Option<ErrorCode> {
+        error_of(self.send(request).error_code)
     }
 
     fn join(&mut self, consumer: &mut Consumer) {

@@ -9,6 +9,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::coordinator::test_groups::error_of;
 
 const CLIENTS: usize = 6;
 const TOPICS: [&str; 3] = ["t0", "t1", "t2"];
@@ -209,16 +210,14 @@ impl World {
         }
         let Some(request) = self.request(at) else { return };
         let response = self.bench.send(request);
-        match ResponseError::try_from_code(response.error_code) {
+        match error_of(response.error_code) {
             None => self.hear(at, &response),
-            Some(ResponseError::FencedMemberEpoch | ResponseError::UnknownMemberId) => {
-                self.begin(at)
-            }
+            Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => self.begin(at),
             // The group does not exist, or the instance id is still in use: retry the join.
             Some(
-                ResponseError::GroupIdNotFound
-                | ResponseError::UnreleasedInstanceId
-                | ResponseError::FencedInstanceId,
+                ErrorCode::GroupIdNotFound
+                | ErrorCode::UnreleasedInstanceId
+                | ErrorCode::FencedInstanceId,
             ) => self.begin(at),
             other => panic!("{other:?}"),
         }

@@ -1,8 +1,7 @@
 //! Members with an instance id (KIP-345).
 
-use kafka_protocol::ResponseError as E;
-
 use super::*;
+use crate::types::error_code::ErrorCode as E;
 
 fn leave_for_a_while(bench: &mut Bench, member: &Consumer) -> ConsumerGroupHeartbeatResponse {
     bench.send(Consumer { epoch: -2, ..member.clone() }.delta())

@@ -17,7 +17,7 @@ fn a_member_that_is_not_heard_of_is_removed() {
     assert_eq!(bench.written(mark), ["-current a", "-target a", "-member a", "group 4"]);
     bench.beat(&mut b);
     assert_eq!((b.epoch, b.owned.len()), (4, 2));
-    assert_eq!(bench.error(a.delta()), Some(ResponseError::UnknownMemberId), "it must join again");
+    assert_eq!(bench.error(a.delta()), Some(ErrorCode::UnknownMemberId), "it must join again");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_group_that_kafka_was_downgraded_from_has_its_members_join_again() {
         value: Some(value),
     }));
     bench.stepper.restart();
-    assert_eq!(bench.error(a.owning()), Some(ResponseError::FencedMemberEpoch));
+    assert_eq!(bench.error(a.owning()), Some(ErrorCode::FencedMemberEpoch));
     bench.join(&mut a);
     assert_eq!((a.epoch, a.partitions()), (2, vec![0]));
 }

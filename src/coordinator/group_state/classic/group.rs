@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
 
 use super::footprint::{GROUP_BYTES, member_bytes, pending_bytes, protocols_bytes};
 use super::member::{Member, Protocols, Waiting};
@@ -16,6 +15,7 @@ use super::pending::PendingMembers;
 use super::subscription;
 use crate::coordinator::footprint::FootprintPart;
 use crate::coordinator::{Footprint, GroupId, InstanceId, MemberId};
+use crate::types::error_code::ErrorCode;
 use crate::types::{Timestamp, TopicName};
 
 /// The `protocol.type` of consumers.
@@ -183,18 +183,18 @@ impl ClassicGroup {
         &self,
         id: &str,
         instance: Option<&str>,
-    ) -> Result<MemberId, ResponseError> {
+    ) -> Result<MemberId, ErrorCode> {
         if let Some(instance) = instance {
             match self.static_member(instance) {
-                None => return Err(ResponseError::UnknownMemberId),
+                None => return Err(ErrorCode::UnknownMemberId),
                 Some(known) if known.as_str() != id => {
-                    return Err(ResponseError::FencedInstanceId);
+                    return Err(ErrorCode::FencedInstanceId);
                 }
                 Some(_) => {}
             }
         }
         let known = self.members.get_key_value(id);
-        known.map(|(id, _)| id.clone()).ok_or(ResponseError::UnknownMemberId)
+        known.map(|(id, _)| id.clone()).ok_or(ErrorCode::UnknownMemberId)
     }
 }
 

@@ -1,6 +1,5 @@
 //! TxnOffsetCommit and transaction markers. Error codes are those of Kafka 4.4.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -11,6 +10,7 @@ use crate::coordinator::group_state::offsets::verifications::WAITING_BYTES_MAX;
 use crate::coordinator::groups::{GroupErrand, MarkerError, VerifyTransaction};
 use crate::coordinator::machine::{Outcome, Token, Write};
 use crate::coordinator::transactions::TransactionError;
+use crate::types::error_code::ErrorCode;
 use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
 use TransactionVersion::{V1, V2};
@@ -194,23 +194,23 @@ fn who_asks_by_other_rules_or_another_name_is_verified_on_its_own() {
 fn a_verdict_is_told_in_the_code_of_the_requests_version() {
     use TransactionError as Why;
     for (why, version, code) in [
-        (Why::InvalidRequest, 4, ResponseError::InvalidRequest),
-        (Why::InvalidProducerIdMapping, 0, ResponseError::InvalidProducerIdMapping),
-        (Why::ProducerFenced, 0, ResponseError::InvalidProducerEpoch),
-        (Why::ProducerFenced, 5, ResponseError::InvalidProducerEpoch),
-        (Why::ConcurrentTransactions, 3, ResponseError::ConcurrentTransactions),
-        (Why::ConcurrentTransactions, 5, ResponseError::ConcurrentTransactions),
-        (Why::InvalidState, 5, ResponseError::InvalidTxnState),
-        (Why::Abortable, 3, ResponseError::InvalidTxnState),
-        (Why::Abortable, 4, ResponseError::TransactionAbortable),
-        (Why::NotAvailable, 5, ResponseError::CoordinatorNotAvailable),
+        (Why::InvalidRequest, 4, ErrorCode::InvalidRequest),
+        (Why::InvalidProducerIdMapping, 0, ErrorCode::InvalidProducerIdMapping),
+        (Why::ProducerFenced, 0, ErrorCode::InvalidProducerEpoch),
+        (Why::ProducerFenced, 5, ErrorCode::InvalidProducerEpoch),
+        (Why::ConcurrentTransactions, 3, ErrorCode::ConcurrentTransactions),
+        (Why::ConcurrentTransactions, 5, ErrorCode::ConcurrentTransactions),
+        (Why::InvalidState, 5, ErrorCode::InvalidTxnState),
+        (Why::Abortable, 3, ErrorCode::InvalidTxnState),
+        (Why::Abortable, 4, ErrorCode::TransactionAbortable),
+        (Why::NotAvailable, 5, ErrorCode::CoordinatorNotAvailable),
     ] {
         let mut stepper = with_topic();
         let token = send(&mut stepper, version, request(producer(7, 0), "g", 0, 5));
         let ask = asked(&mut stepper);
         verdict(&mut stepper, &ask, Err(why));
         let told = answer(&mut stepper, token);
-        assert_eq!(told, Some(vec![code.code()]), "{why:?} in version {version}");
+        assert_eq!(told, Some(vec![code.number()]), "{why:?} in version {version}");
         assert!(stepper.log.is_empty());
     }
 }
@@ -223,7 +223,7 @@ fn a_marker_that_overtakes_the_verdict_sends_away_what_waits() {
         let ask = asked(&mut stepper);
         let ending = if rules == V1 { p } else { producer(7, 1) };
         assert_eq!(end(&mut stepper, marker(ending, Outcome::Abort, rules)), Ok(()));
-        let code = ResponseError::InvalidTxnState.code();
+        let code = ErrorCode::InvalidTxnState.number();
         assert_eq!(answer(&mut stepper, token), Some(vec![code]));
         verdict(&mut stepper, &ask, Ok(()));
         assert!(matches!(stepper.log.entries(), [Write::Marker(_)]), "nothing was written");
@@ -252,7 +252,7 @@ fn a_transaction_of_version_2_begins_in_the_epoch_of_the_marker_before() {
 fn an_older_life_of_a_producer_is_fenced_and_a_newer_one_verified() {
     let mut stepper = with_topic();
     assert_eq!(commit_in(&mut stepper, 5, request(producer(7, 4), "g", 0, 5)), [0]);
-    let fenced = vec![ResponseError::InvalidProducerEpoch.code()];
+    let fenced = vec![ErrorCode::InvalidProducerEpoch.number()];
     let token = send(&mut stepper, 5, request(producer(7, 3), "g", 0, 5));
     assert_eq!(answer(&mut stepper, token), Some(fenced.clone()));
     assert!(stepper.errands.is_empty());
@@ -273,7 +273,7 @@ fn what_waits_is_fenced_by_a_newer_life_that_was_verified_first() {
     let ask_old = asked(&mut stepper);
     assert_eq!(commit_in(&mut stepper, 5, request(producer(7, 4), "g", 0, 6)), [0]);
     verdict(&mut stepper, &ask_old, Ok(()));
-    let fenced = vec![ResponseError::InvalidProducerEpoch.code()];
+    let fenced = vec![ErrorCode::InvalidProducerEpoch.number()];
     assert_eq!(answer(&mut stepper, old), Some(fenced));
 }
 
@@ -284,7 +284,7 @@ fn a_zombie_is_fenced_by_the_marker_of_a_raised_epoch_in_every_later_life_of_the
     assert_eq!(end(&mut stepper, marker(producer(7, 4), Outcome::Abort, V1)), Ok(()));
     for _ in 0..2 {
         let token = send(&mut stepper, 4, request(producer(7, 3), "g", 0, 5));
-        let fenced = ResponseError::InvalidProducerEpoch.code();
+        let fenced = ErrorCode::InvalidProducerEpoch.number();
         assert_eq!(answer(&mut stepper, token), Some(vec![fenced]));
         // Compaction removes the transaction's records, but the log keeps its producer state.
         stepper.log.clean();
@@ -390,7 +390,7 @@ fn a_verdict_for_an_earlier_life_of_the_shard_lets_nothing_in() {
 fn a_request_is_refused_for_its_group_before_anybody_is_asked() {
     let mut stepper = with_topic();
     let token = send(&mut stepper, 5, request(producer(7, 0), "", 0, 5));
-    let code = ResponseError::InvalidGroupId.code();
+    let code = ErrorCode::InvalidGroupId.number();
     assert_eq!(answer(&mut stepper, token), Some(vec![code]));
     assert!(stepper.errands.is_empty());
 }
@@ -398,10 +398,9 @@ fn a_request_is_refused_for_its_group_before_anybody_is_asked() {
 #[test]
 fn the_group_is_looked_at_once_the_transaction_is_verified() {
     let (mut stepper, p) = (with_topic(), producer(7, 0));
-    let illegal = ResponseError::IllegalGeneration.code();
+    let illegal = ErrorCode::IllegalGeneration.number();
     let of_generation = |generation| request(p, "g", 0, 5).with_generation_id(generation);
-    for (version, code) in [(3, illegal), (5, illegal), (6, ResponseError::GroupIdNotFound.code())]
-    {
+    for (version, code) in [(3, illegal), (5, illegal), (6, ErrorCode::GroupIdNotFound.number())] {
         let token = send(&mut stepper, version, of_generation(0));
         assert_eq!(answer(&mut stepper, token), None);
         let ask = asked(&mut stepper);
@@ -409,7 +408,7 @@ fn the_group_is_looked_at_once_the_transaction_is_verified() {
         assert_eq!(answer(&mut stepper, token), Some(vec![code]), "there is no such group");
     }
     commit_simple(&mut stepper, "g", "t", 0, 1);
-    let unknown = ResponseError::UnknownMemberId.code();
+    let unknown = ErrorCode::UnknownMemberId.number();
     assert_eq!(commit_in(&mut stepper, 5, of_generation(0)), [unknown], "a group of offsets only");
     assert_eq!(commit_in(&mut stepper, 5, of_generation(-1)), [0]);
 }
@@ -426,8 +425,8 @@ fn what_cannot_be_committed_is_refused_alone() {
     assert_eq!(
         codes,
         [
-            ResponseError::UnknownTopicOrPartition.code(),
-            ResponseError::OffsetMetadataTooLarge.code(),
+            ErrorCode::UnknownTopicOrPartition.number(),
+            ErrorCode::OffsetMetadataTooLarge.number(),
             0
         ]
     );
@@ -456,7 +455,7 @@ fn producers_are_forgotten_after_the_log_has_forgotten_them() {
     let knows = |stepper: &mut Stepper, id| {
         let token = send(stepper, 4, request(producer(id, 0), "g", 0, 5));
         stepper.errands.clear();
-        answer(stepper, token) == Some(vec![ResponseError::InvalidProducerEpoch.code()])
+        answer(stepper, token) == Some(vec![ErrorCode::InvalidProducerEpoch.number()])
     };
     stepper.advance_ms(EXPIRATION_MS + LOOK_MS);
     assert!(knows(&mut stepper, 2), "the log may still know it");
