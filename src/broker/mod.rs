@@ -44,11 +44,11 @@ pub use self::coordinators::transactions::{
 };
 pub use self::data::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
 pub(crate) use self::data::fetch::SessionFetched;
+pub use self::data::fetch::sessions as fetch_sessions;
+use self::data::fetch::sessions::FetchSessions;
 pub use self::data::fetch::{
     EpochEnd, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader,
 };
-pub use self::data::fetch_sessions;
-use self::data::fetch_sessions::FetchSessions;
 pub use self::data::list_offsets::{ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
 pub use self::data::produce::{
     Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,

@@ -1,6 +1,5 @@
 //! Background work: housekeeping, log cleaning and moves between log directories.
 
-pub(super) mod cache_eviction;
 pub(super) mod cleaner;
 pub(super) mod housekeeping;
 pub(super) mod moves;

@@ -15,7 +15,7 @@ use crate::broker::coordinators::groups;
 use crate::broker::coordinators::producer_ids::ProducerIds;
 use crate::broker::coordinators::shards::CoordinatorParts;
 use crate::broker::coordinators::transactions;
-use crate::broker::data::fetch_sessions::FetchSessions;
+use crate::broker::data::fetch::sessions::FetchSessions;
 use crate::broker::dynamic_config::SettingsInForce;
 use crate::broker::registry::{FailedDirectory, NewRegistry, PartitionRegistry, Placement};
 use crate::broker::response_memory::AnswerMemory;

@@ -44,7 +44,7 @@ pub enum MarkError {
 
 impl MarkError {
     /// True if the marker will never be taken: there is no partition, or somebody newer has been there.
-    pub(super) fn is_final(&self) -> bool {
+    pub(in crate::broker) fn is_final(&self) -> bool {
         match self {
             Self::Gone | Self::NoProducer | Self::Refused(MarkerError::ProducerEpoch) => true,
             Self::Refused(MarkerError::CoordinatorFenced) => true,

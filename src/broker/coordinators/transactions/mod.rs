@@ -4,7 +4,6 @@ mod admin;
 mod marker_writer;
 mod markers;
 mod metrics;
-mod verification;
 
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, interests, read};
-use crate::broker::data::fetch_sessions::{
+use super::sessions::{
     Answer, Included, MustSend, Readings, SessionError, SessionFetch, SessionPartition,
     SessionTopic,
 };
+use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, interests, read};
 use crate::broker::partition::fetch_watch::{Watch, Watcher};
 use crate::broker::{Broker, Lookup, Step};
 use crate::log::Isolation;

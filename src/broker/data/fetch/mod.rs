@@ -6,6 +6,7 @@
 mod incremental;
 mod plan;
 mod read;
+pub mod sessions;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ pub use self::plan::{
 };
 pub(in crate::broker) use self::read::read_failed;
 use self::read::{Attempt, Depth};
-use super::fetch_sessions::SessionFetch;
+use self::sessions::SessionFetch;
 use super::metrics as tally;
 use super::metrics::FetchWaiting;
 use crate::broker::Broker;

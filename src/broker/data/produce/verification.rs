@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use super::Broker;
+use crate::broker::coordinators::transactions::Broker;
 use crate::broker::data::produce::{
     Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
 };

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use self::cache::SessionCache;
 use self::session::Session;
-use super::fetch::{Changes, Reader, Watch, Watcher};
+use super::{Changes, Reader, Watch, Watcher};
 use crate::env::{ByteBudget, BytePermit, Pool, Random};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};

@@ -7,6 +7,8 @@
 //! What is looked at in which order is Kafka's (`KafkaApis.handleProduceRequest`, `ReplicaManager.handleProduceAppend`): partition ·
 //! form of the batch · transaction · acks · internal topic · the batch in itself (`log/check`) · its producer.
 
+pub(in crate::broker) mod verification;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
