@@ -5,11 +5,15 @@
 //! run on one thread for each log directory.
 
 mod admin;
+mod api;
 mod background;
+mod context;
 mod coordinators;
 mod data;
 mod dynamic_config;
+mod internal_topics;
 mod lifecycle;
+mod listeners;
 mod log_dir;
 mod partition;
 mod registry;
@@ -20,28 +24,20 @@ mod step;
 mod sync;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-pub use self::admin::cluster;
-pub use self::admin::configs;
-pub use self::admin::describe_log_dirs::{DirectoryUsage, PartitionUsage};
-pub use self::admin::topics;
-use self::background::cleaner::Cleaner;
-pub use self::background::moves::{Move, MoveRequestError, Moves};
-pub use self::coordinators::group_lag::{GroupLag, GroupLags, PartitionLag};
-pub(crate) use self::coordinators::group_metrics::GroupScrape;
-pub use self::coordinators::groups::{CONSUMER_OFFSETS, GROUP_VERSION};
-use self::coordinators::producer_ids::ProducerIds;
-pub(crate) use self::coordinators::shards::Coordinated;
-pub use self::coordinators::shards::CoordinatorError;
-use self::coordinators::transactions::Errands;
-pub use self::coordinators::transactions::{
-    DescribeProducersError, MarkError, OpenTransactions, TRANSACTION_STATE, TRANSACTION_VERSION,
-    WriteMarker,
+pub use self::admin::{DirectoryUsage, MoveRequestError, PartitionUsage, cluster, configs, topics};
+use self::background::Background;
+pub use self::background::moves::{Move, Moves};
+use self::coordinators::Coordinators;
+pub(crate) use self::coordinators::{Coordinated, GroupScrape};
+pub use self::coordinators::{
+    CoordinatorError, DescribeProducersError, GROUP_VERSION, GroupLag, GroupLags, MarkError,
+    OpenTransactions, PartitionLag, TRANSACTION_VERSION, WriteMarker,
 };
+use self::data::DataPlane;
 pub use self::data::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
 pub(crate) use self::data::fetch::SessionFetched;
 pub use self::data::fetch::sessions as fetch_sessions;
@@ -54,25 +50,20 @@ pub use self::data::produce::{
     Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
 };
 pub use self::dynamic_config::SettingsInForce;
-pub use self::lifecycle::shutdown::CloseError;
-pub use self::lifecycle::startup::OpenBroker;
-use self::log_dir::stalls::Stalls;
+pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+pub use self::lifecycle::{CloseError, OpenBroker};
+pub use self::log_dir::FailedDirectory;
 pub use self::partition::{Ends, Partition, PartitionAppendError};
-pub use self::registry::{
-    ClosedPartition, FailedDirectory, Lookup, OpenPartitionError, PartitionRegistry,
-};
+pub use self::registry::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 pub(crate) use self::registry::{MissingLog, StoredLog};
 pub use self::response_memory::{AnswerMemory, AnswerPermit};
-use self::scheduler::Agenda;
 pub use self::step::{BoxFuture, Step, off_thread};
+use self::sync::SyncThreads;
 use crate::config::BrokerSettings;
-use crate::coordinator::groups::Groups;
-use crate::coordinator::runtime::{Coordinator, StateMemory};
-use crate::coordinator::transactions::{TransactionSettings, Transactions};
+use crate::coordinator::runtime::StateMemory;
 use crate::env::{ByteBudget, Env, Shutdown};
-use crate::metadata::{MetadataStore, Topic};
+use crate::metadata::MetadataStore;
 use crate::observe::{Health, Metrics};
-use crate::types::{PartitionIndex, TopicId};
 
 /// Admin requests that are worked on at a time: each may hold an answer of many megabytes, and changes wait for one lock anyway.
 const ADMIN_TURNS: usize = 4;
@@ -107,59 +98,11 @@ pub struct Broker {
     pub partitions: Arc<PartitionRegistry>,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
-    producer_ids: Arc<ProducerIds>,
-    stalls: Stalls,
-    groups: Arc<Coordinator<Groups>>,
-    transactions: Arc<Coordinator<Transactions>>,
-    transaction_settings: Arc<TransactionSettings>,
-    errands: Errands,
-    cleaner: Cleaner,
     /// Partitions on their way to another log directory.
     pub moves: Arc<Moves>,
-    agenda: Arc<Agenda>,
-    /// Number of the pass over idle producers that is planned.
-    last_expiry: AtomicU64,
-    is_evicting_caches: AtomicBool,
     pub(crate) shutdown: Shutdown,
-    /// Held while jobs of the agenda run.
-    housekeeping: Mutex<()>,
-}
-
-impl Broker {
-    /// Finds a partition by the name of its topic.
-    pub fn find_by_name(&self, topic: &str, partition: PartitionIndex) -> Lookup {
-        let image = self.metadata.image();
-        image.topic(topic).map_or(Lookup::Unknown, |topic| self.partitions.find(topic, partition))
-    }
-
-    /// Finds a partition by the id of its topic.
-    pub fn find_by_id(&self, topic: TopicId, partition: PartitionIndex) -> Lookup {
-        let image = self.metadata.image();
-        image
-            .topic_by_id(topic)
-            .map_or(Lookup::Unknown, |topic| self.partitions.find(topic, partition))
-    }
-
-    /// As [`Broker::apply_image`] where only these topics were deleted or reconfigured; the cost
-    /// does not depend on the number of other topics. Blocks.
-    pub(crate) fn apply_topics(&self, topics: &[Arc<Topic>]) {
-        self.partitions.apply_topics(topics);
-        self.moves.call_off_deleted();
-    }
-
-    /// Brings settings and partitions in line with the newest image: called after topics were deleted and configs changed. New topics and
-    /// partitions need no call. Blocks.
-    pub fn apply_image(&self) {
-        let expiry_interval_ms = self.expiry_interval_ms();
-        self.in_force.apply(&self.metadata.image());
-        if self.expiry_interval_ms() < expiry_interval_ms {
-            self.plan_expiry();
-        }
-        self.partitions.apply_image();
-        self.moves.call_off_deleted();
-        let threads = self.partitions.cleaner_settings().threads;
-        if let Err(error) = self.cleaner.set_threads(threads) {
-            tracing::error!(threads, %error, "a thread of the cleaner cannot be started");
-        }
-    }
+    data_plane: Arc<DataPlane>,
+    coordinators: Arc<Coordinators>,
+    background: Arc<Background>,
+    sync_threads: Arc<SyncThreads>,
 }

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 
-use crate::env::{ByteBudget, BytePermit, Pool};
+use crate::env::{ByteBudget, BytePermit, Clock, Pool, SystemClock};
 use crate::observe::LogInterval;
 
 /// One response may take one byte in so many of the whole budget.
@@ -34,6 +33,7 @@ pub struct AnswerMemory {
     pub(crate) refusal_warning: LogInterval<10>,
     borrowers: Arc<Semaphore>,
     wait: Duration,
+    clock: Arc<dyn Clock>,
 }
 
 /// Memory of one answer; dropping it gives it back.
@@ -45,6 +45,15 @@ pub struct AnswerPermit {
 impl AnswerMemory {
     /// Nothing taken yet, in a process that may have `limit_bytes` in all, or any.
     pub fn new(budget: Arc<ByteBudget>, limit_bytes: Option<u64>) -> Arc<Self> {
+        Self::with_clock(budget, limit_bytes, Arc::new(SystemClock::default()))
+    }
+
+    /// Like [`Self::new`], with the clock that times out waits for memory.
+    pub(super) fn with_clock(
+        budget: Arc<ByteBudget>,
+        limit_bytes: Option<u64>,
+        clock: Arc<dyn Clock>,
+    ) -> Arc<Self> {
         let borrowers =
             limit_bytes.and_then(|limit| usize::try_from(limit / LIMIT_BYTES_PER_BORROWER).ok());
         let borrowers = Arc::new(Semaphore::new(borrowers.unwrap_or(Semaphore::MAX_PERMITS)));
@@ -54,6 +63,7 @@ impl AnswerMemory {
             refusal_warning: LogInterval::new(),
             borrowers,
             wait: WAIT,
+            clock,
         })
     }
 
@@ -81,7 +91,7 @@ impl AnswerMemory {
     /// answer that never fits gets all there is: such answers are built one at a time. Cancel safe.
     pub async fn take(&self, bytes: usize) -> Option<AnswerPermit> {
         let take = self.pool.take(bytes.min(self.pool.limit_bytes()));
-        timeout(self.wait, take).await.ok().flatten().map(AnswerPermit::of)
+        self.clock.timeout(self.wait, take).await.ok().flatten().map(AnswerPermit::of)
     }
 
     /// Takes memory if it is there now.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::log_dir::directory::DataDirectory;
+use super::log_dir::DataDirectory;
 use super::partition::Partition;
 use crate::env::Clock;
 use crate::types::{PartitionIndex, TopicId, TopicPartition};
@@ -53,7 +53,6 @@ pub enum Job {
 #[derive(Debug)]
 pub struct Agenda {
     clock: Arc<dyn Clock>,
-    checkpoint_interval_ms: i64,
     planned: Mutex<Planned>,
     earlier: Notify,
 }
@@ -74,9 +73,9 @@ struct Entry {
 
 impl Agenda {
     /// An empty one. Checkpoints come `checkpoint_interval_ms` after the first change.
-    pub fn new(clock: Arc<dyn Clock>, checkpoint_interval_ms: i64) -> Arc<Self> {
+    pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         let planned = Mutex::default();
-        Arc::new(Self { clock, checkpoint_interval_ms, planned, earlier: Notify::new() })
+        Arc::new(Self { clock, planned, earlier: Notify::new() })
     }
 
     /// Plans `job` in `delay_ms`.
@@ -92,11 +91,6 @@ impl Agenda {
         if first {
             self.earlier.notify_one();
         }
-    }
-
-    /// Plans the checkpoints of a directory.
-    pub fn plan_checkpoint(&self, directory: &Arc<DataDirectory>) {
-        self.plan(self.checkpoint_interval_ms, Job::Checkpoint(Arc::downgrade(directory)));
     }
 
     /// Takes the jobs that are due, in order.
@@ -123,7 +117,7 @@ impl Agenda {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(left) => {}
+                () = self.clock.sleep(left) => {}
                 () = self.earlier.notified() => {}
             }
         }
@@ -159,7 +153,7 @@ mod tests {
 
     fn agenda() -> (Arc<ManualClock>, Arc<Agenda>) {
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
-        (Arc::clone(&clock), Agenda::new(clock, 60_000))
+        (Arc::clone(&clock), Agenda::new(clock))
     }
 
     #[test]

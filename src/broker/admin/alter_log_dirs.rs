@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::Admin;
+use crate::broker::OpenPartitionError;
 use crate::broker::background::moves::Move;
-use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::log_dir::DataDirectory;
 use crate::broker::registry::Lookup;
-use crate::broker::{Broker, OpenPartitionError};
 use crate::log::moving::{CopyError, LogCopy};
 use crate::storage::{NAME_LENGTH_MAX, future_name};
 use crate::types::{TopicName, TopicPartition};
@@ -31,18 +32,15 @@ pub enum MoveRequestError {
     Failed(String),
 }
 
-impl Broker {
-    /// Why nothing moves whose topic has a name that none can have.
-    pub fn refuse_move(&self, topic: &str, directory: &str) -> MoveRequestError {
+impl Admin<'_> {
+    pub(in crate::broker) fn refuse_move(&self, topic: &str, directory: &str) -> MoveRequestError {
         if topic.len() > TopicName::LENGTH_MAX {
             return MoveRequestError::NameTooLong;
         }
         self.named_directory(directory).err().unwrap_or(MoveRequestError::UnknownPartition)
     }
 
-    /// Moves a partition into the log directory with this absolute path; nothing happens if it lies there already. Another
-    /// move of it is called off. Returns once the move has begun. Blocks.
-    pub fn move_partition(
+    pub(in crate::broker) fn move_partition(
         &self,
         name: &TopicPartition,
         directory: &str,

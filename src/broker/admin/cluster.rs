@@ -1,6 +1,6 @@
 //! What clients are told about the cluster: the node's address, who may do what, which partitions have a leader.
 
-use crate::broker::Broker;
+use super::Admin;
 use crate::metadata::PartitionState;
 use crate::types::BrokerId;
 
@@ -57,9 +57,8 @@ pub struct Endpoint<'a> {
     pub port: u16,
 }
 
-impl Broker {
-    /// Where a client that came in on this listener reaches this node: the advertised address.
-    pub fn endpoint(&self, listener: usize) -> Endpoint<'_> {
+impl<'a> Admin<'a> {
+    pub(in crate::broker) fn endpoint(&self, listener: usize) -> Endpoint<'a> {
         let listener = &self.settings.listeners[listener];
         let port = match listener.advertised_port {
             0 => listener.port,
@@ -68,8 +67,7 @@ impl Broker {
         Endpoint { host: &listener.advertised_host, port }
     }
 
-    /// Who leads a partition: this node, if the log directory works that the partition lies in.
-    pub fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
+    pub(in crate::broker) fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
         let node = self.settings.node_id;
         let served = self.partitions.placement().serves(partition.directory_of(node));
         leadership(node, partition, if served { Directory::Online } else { Directory::Offline })

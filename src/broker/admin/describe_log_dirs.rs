@@ -4,8 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::broker::log_dir::directory::DataDirectory;
-use crate::broker::{Broker, Lookup};
+use super::Admin;
+use crate::broker::Lookup;
+use crate::broker::log_dir::DataDirectory;
 use crate::env::{DiskSpace, FileSystem};
 use crate::types::{DirectoryId, TopicPartition};
 
@@ -37,9 +38,8 @@ pub struct PartitionUsage {
     pub is_future: bool,
 }
 
-impl Broker {
-    /// Looks at every log directory. Blocks.
-    pub fn directory_usage(&self) -> Vec<DirectoryUsage> {
+impl Admin<'_> {
+    pub(in crate::broker) fn directory_usage(&self) -> Vec<DirectoryUsage> {
         self.partitions.directories().iter().map(|directory| self.usage_of(directory)).collect()
     }
 
@@ -73,7 +73,7 @@ impl Broker {
         let here = self.moves.all().into_iter().filter(|job| Arc::ptr_eq(job.to(), directory));
         let usage = here.map(|job| {
             let name = job.name().clone();
-            let end = match self.find_by_name(name.topic.as_str(), name.partition) {
+            let end = match self.partitions.find_by_name(name.topic.as_str(), name.partition) {
                 Lookup::Open(partition) => Some(partition.ends().view.log_end),
                 Lookup::Closed(_) | Lookup::Unknown => None,
             };

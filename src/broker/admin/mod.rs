@@ -1,7 +1,55 @@
-//! Admin operations on topics, configs and log directories.
+//! The admin component: operations that describe or change the cluster.
+//!
+//! - `topics`: CreateTopics, DeleteTopics, CreatePartitions and automatic topic creation.
+//! - `configs`: DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
+//! - `cluster`: endpoints, partition leadership and authorized operations.
+//! - `describe_log_dirs`, `alter_log_dirs`: DescribeLogDirs and AlterReplicaLogDirs.
 
-pub(super) mod alter_log_dirs;
+mod alter_log_dirs;
 pub mod cluster;
 pub mod configs;
-pub(super) mod describe_log_dirs;
+mod describe_log_dirs;
 pub mod topics;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+pub use self::alter_log_dirs::MoveRequestError;
+pub use self::describe_log_dirs::{DirectoryUsage, PartitionUsage};
+use super::Broker;
+use super::background::Background;
+use super::background::moves::Moves;
+use super::registry::PartitionRegistry;
+use crate::config::BrokerSettings;
+use crate::env::Env;
+use crate::metadata::MetadataStore;
+
+/// Runs admin operations. It borrows from the broker, because its only state is the public
+/// [`Broker::changes`] lock and all of its operations are synchronous.
+#[derive(Debug)]
+pub(super) struct Admin<'a> {
+    env: &'a Env,
+    settings: &'a Arc<BrokerSettings>,
+    metadata: &'a MetadataStore,
+    partitions: &'a Arc<PartitionRegistry>,
+    background: &'a Background,
+    moves: &'a Arc<Moves>,
+    changes: &'a Mutex<()>,
+}
+
+impl<'a> Admin<'a> {
+    pub(super) fn of(broker: &'a Broker) -> Self {
+        let Broker { env, settings, metadata, partitions, background, moves, changes, .. } = broker;
+        Self { env, settings, metadata, partitions, background, moves, changes }
+    }
+}
+
+/// Whether a request changes anything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Check and change.
+    Apply,
+    /// Check only.
+    ValidateOnly,
+}

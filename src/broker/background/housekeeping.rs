@@ -7,10 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::broker::Broker;
-use crate::broker::log_dir::directory::DataDirectory;
+use super::Background;
+use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
 use crate::broker::partition::Partition;
-use crate::broker::registry::checkpoints::CHECKPOINTS;
 use crate::broker::registry::{Lookup, remove_deleted_directory};
 use crate::broker::scheduler::Job;
 use crate::env::{self, is_no_room};
@@ -25,38 +24,38 @@ const EXPIRY_INTERVAL_MS_MIN: i64 = 1_000;
 /// Delay before a removal is retried that found no descriptor or disk space.
 const REMOVAL_RETRY_MS: i64 = 1_000;
 
-impl Broker {
+impl Background {
     /// Starts the task; it ends when the shutdown is requested.
-    pub(in crate::broker) fn start_housekeeping(self: &Arc<Self>) {
-        self.agenda.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
+    pub(super) fn start_housekeeping(self: &Arc<Self>) {
+        self.scheduler.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
         self.plan_expiry();
-        let broker = Arc::clone(self);
+        let this = Arc::clone(self);
         drop(env::spawn(async move {
             loop {
                 tokio::select! {
-                    () = broker.agenda.wait() => {}
-                    () = broker.shutdown.requested() => return broker.cleaner.end(),
+                    () = this.scheduler.wait() => {}
+                    () = this.shutdown.requested() => return this.cleaner.end(),
                 }
-                let worker = Arc::clone(&broker);
+                let worker = Arc::clone(&this);
                 if env::spawn_blocking(move || worker.run_due_jobs()).await.is_err() {
                     tracing::error!("a housekeeping job panicked, the broker stops");
-                    broker.shutdown.request();
+                    this.shutdown.request();
                 }
             }
         }));
     }
 
     /// Runs what is due, unless the broker stops: the stop and the next start see to what is left. Blocks.
-    pub fn run_due_jobs(&self) {
-        let _at_work = self.housekeeping.lock();
-        for job in self.until_shutdown(self.agenda.take_due()) {
+    pub(in crate::broker) fn run_due_jobs(&self) {
+        let _at_work = self.running_jobs.lock();
+        for job in self.until_shutdown(self.scheduler.take_due()) {
             self.run_job(job);
         }
     }
 
     /// Blocks until the job that began before the shutdown was requested is over.
-    pub(in crate::broker) fn wait_for_housekeeping(&self) {
-        drop(self.housekeeping.lock());
+    pub(super) fn wait_for_housekeeping(&self) {
+        drop(self.running_jobs.lock());
     }
 
     /// A stop waits for one of them, not for thousands.
@@ -89,7 +88,7 @@ impl Broker {
             Job::ConsiderCleaning(partition) => {
                 // What comes within this time is cleaned together.
                 let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
-                self.agenda.plan(backoff_ms, Job::Clean(partition));
+                self.scheduler.plan(backoff_ms, Job::Clean(partition));
             }
             Job::Clean(partition) => {
                 if let Some(partition) = partition.upgrade() {
@@ -115,11 +114,11 @@ impl Broker {
             }
             Job::Retention => {
                 self.apply_retention();
-                self.agenda.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
+                self.scheduler.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
             }
             Job::EvictProducers => self.evict_producers(),
             Job::Expiry(number) => {
-                if number == self.last_expiry.load(Ordering::Relaxed) {
+                if number == self.expiry_generation.load(Ordering::Relaxed) {
                     self.expire();
                     self.plan_expiry();
                 }
@@ -149,7 +148,7 @@ impl Broker {
             Ok(()) => {}
             Err(error) if is_no_room(&error) => {
                 self.close_idle_logs();
-                self.agenda.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
+                self.scheduler.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
             }
             Err(error) => {
                 tracing::error!(directory = %path.display(), %error, "a deleted partition could not be removed");
@@ -158,7 +157,7 @@ impl Broker {
     }
 
     /// Removes the entries of deleted topics from the checkpoints of a directory.
-    pub(in crate::broker) fn purge_checkpoints(&self, directory: &Arc<DataDirectory>) {
+    pub(super) fn purge_checkpoints(&self, directory: &Arc<DataDirectory>) {
         if let Err(error) = self.partitions.purge_checkpoints(directory) {
             tracing::warn!(directory = %directory.path().display(), %error, "cannot remove deleted topics from the checkpoints; retrying with the next checkpoint");
             directory.mark_changed();
@@ -177,14 +176,14 @@ impl Broker {
     }
 
     /// The next pass, in the place of the one that was planned before.
-    pub(in crate::broker) fn plan_expiry(&self) {
-        let number = 1 + self.last_expiry.fetch_add(1, Ordering::Relaxed);
-        self.agenda.plan(self.expiry_interval_ms(), Job::Expiry(number));
+    pub(super) fn plan_expiry(&self) {
+        let number = 1 + self.expiry_generation.fetch_add(1, Ordering::Relaxed);
+        self.scheduler.plan(self.expiry_interval_ms(), Job::Expiry(number));
     }
 
     /// No producer is known for more than a quarter longer than its time.
-    pub(in crate::broker) fn expiry_interval_ms(&self) -> i64 {
-        let idle_ms = self.in_force.get().producer_id_expiration_ms;
+    pub(super) fn expiry_interval_ms(&self) -> i64 {
+        let idle_ms = self.dynamic_config.get().producer_id_expiration_ms;
         (idle_ms / 4).clamp(EXPIRY_INTERVAL_MS_MIN, EXPIRY_INTERVAL_MS_MAX)
     }
 
@@ -266,7 +265,7 @@ impl Broker {
                 // The new names are in the sync work of the log.
                 partition.queue_sync();
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
-                self.agenda.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
+                self.scheduler.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
             }
             Err(error) if is_no_room(&error) => {
                 partition.free_descriptors_after(&error);
@@ -289,7 +288,7 @@ impl Broker {
             Ok(None) => {}
             Ok(Some(next)) => {
                 let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
-                self.agenda.plan(next.get().saturating_sub(now.get()), job);
+                self.scheduler.plan(next.get().saturating_sub(now.get()), job);
             }
             Err(error) => {
                 tracing::error!(partition = %partition.name(), %error, "deleted segments could not be removed");
@@ -310,7 +309,7 @@ impl Broker {
 
     fn expire(&self) {
         let now = self.env.clock.wall();
-        let idle_ms = self.in_force.get().producer_id_expiration_ms;
+        let idle_ms = self.dynamic_config.get().producer_id_expiration_ms;
         for partition in self.partitions.open_partitions() {
             let mut appender = partition.lock();
             appender.log.expire_producers(now, idle_ms);

@@ -1,6 +1,134 @@
-//! Background work: housekeeping, log cleaning and moves between log directories.
+//! The background component: work that no request waits for.
+//!
+//! - `housekeeping` runs the scheduler's jobs: checkpoints, retention, file removal, producer expiry.
+//! - `producer_eviction` keeps producer state within its memory limit.
+//! - `cleaner` compacts logs on its own threads.
+//! - `moves` moves partitions between log directories.
 
-pub(super) mod cleaner;
-pub(super) mod housekeeping;
+mod cleaner;
+mod housekeeping;
 pub(super) mod moves;
-pub(super) mod producer_eviction;
+mod producer_eviction;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use parking_lot::Mutex;
+
+use self::cleaner::{Cleaner, CleaningTools};
+use self::moves::{MoveTools, Moves};
+use super::context::Context;
+use super::dynamic_config::SettingsInForce;
+use super::registry::PartitionRegistry;
+use super::scheduler::Agenda;
+use super::sync::SyncThreads;
+use crate::config::BrokerSettings;
+use crate::env::{Env, Shutdown};
+use crate::metadata::{MetadataStore, Topic};
+use crate::observe::Metrics;
+
+/// Owns the housekeeping task, the cleaner and the moves between log directories.
+#[derive(Debug)]
+pub(super) struct Background {
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    dynamic_config: Arc<SettingsInForce>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    scheduler: Arc<Agenda>,
+    metrics: Arc<Metrics>,
+    shutdown: Shutdown,
+    cleaner: Cleaner,
+    moves: Arc<Moves>,
+    /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
+    expiry_generation: AtomicU64,
+    /// Held while scheduled jobs run.
+    running_jobs: Mutex<()>,
+}
+
+impl Background {
+    /// Creates the component and starts the cleaner threads.
+    pub(super) fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> io::Result<Arc<Self>> {
+        let cleaner = Cleaner::start(CleaningTools::new(context, sync_threads))?;
+        let tools = MoveTools {
+            env: context.env.clone(),
+            registry: Arc::clone(&context.partitions),
+            metadata: Arc::clone(&context.metadata),
+            agenda: Arc::clone(&context.scheduler),
+            metrics: Arc::clone(&context.metrics),
+            shutdown: context.shutdown.clone(),
+        };
+        let moves = Moves::new(tools, context.partitions.directories().len());
+        let Context {
+            env,
+            settings,
+            dynamic_config,
+            metadata,
+            partitions,
+            scheduler,
+            metrics,
+            shutdown,
+            ..
+        } = context.clone();
+        Ok(Arc::new(Self {
+            env,
+            settings,
+            dynamic_config,
+            metadata,
+            partitions,
+            scheduler,
+            metrics,
+            shutdown,
+            cleaner,
+            moves,
+            expiry_generation: AtomicU64::new(0),
+            running_jobs: Mutex::new(()),
+        }))
+    }
+
+    /// Starts running scheduled jobs. Blocks.
+    pub(super) fn start(self: &Arc<Self>) {
+        // Purge first: housekeeping removes the `-delete` directories that identify stale entries.
+        for directory in self.partitions.directories() {
+            self.purge_checkpoints(directory);
+        }
+        self.watch_producer_memory();
+        self.start_housekeeping();
+    }
+
+    /// Stops the cleaner and the moves, and waits for the running job. Shutdown must have been
+    /// requested. Blocks.
+    pub(super) fn close(&self) {
+        self.cleaner.close();
+        self.moves.close();
+        self.wait_for_housekeeping();
+    }
+
+    pub(super) fn moves(&self) -> &Arc<Moves> {
+        &self.moves
+    }
+
+    /// Applies the current metadata image to the dynamic config, the partitions and the background
+    /// work. Blocks.
+    pub(super) fn apply_image(&self) {
+        let expiry_interval_ms = self.expiry_interval_ms();
+        self.dynamic_config.apply(&self.metadata.image());
+        if self.expiry_interval_ms() < expiry_interval_ms {
+            self.plan_expiry();
+        }
+        self.partitions.apply_image();
+        self.moves.call_off_deleted();
+        let threads = self.partitions.cleaner_settings().threads;
+        if let Err(error) = self.cleaner.set_threads(threads) {
+            tracing::error!(threads, %error, "failed to start a log cleaner thread; continuing with fewer threads");
+        }
+    }
+
+    /// Like [`Self::apply_image`] when only `topics` were deleted or reconfigured. The cost does not
+    /// depend on the number of other topics. Blocks.
+    pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
+        self.partitions.apply_topics(topics);
+        self.moves.call_off_deleted();
+    }
+}

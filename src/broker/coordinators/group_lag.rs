@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::broker::Broker;
+use super::Coordinators;
 use crate::broker::registry::Lookup;
 use crate::broker::step::{BoxFuture, off_thread};
 use crate::coordinator::GroupId;
@@ -56,11 +56,10 @@ pub struct PartitionLag {
     pub waiting_since: Option<Timestamp>,
 }
 
-impl Broker {
-    /// Asks every shard for its groups and looks at the partitions that they have read.
-    pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
+impl Coordinators {
+    pub(in crate::broker) fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
         let answers = self.group_call_each(|| GroupCommand::Overview);
-        let broker = Arc::clone(self);
+        let coordinators = Arc::clone(self);
         Box::pin(async move {
             let mut lags = GroupLags::default();
             let mut overviews = Vec::new();
@@ -72,25 +71,25 @@ impl Broker {
                     lags.shards_failed += 1;
                 }
             }
-            lags.groups = off_thread(move || look_at(&broker, overviews)).await;
+            lags.groups = off_thread(move || look_at(&coordinators, overviews)).await;
             lags
         })
     }
 }
 
 /// Compares the committed offsets of groups with the ends of their partitions. Blocks.
-pub(in crate::broker) fn look_at(
-    broker: &Arc<Broker>,
+pub(super) fn look_at(
+    coordinators: &Arc<Coordinators>,
     mut overviews: Vec<GroupOverview>,
 ) -> Vec<GroupLag> {
     overviews.sort_by(|a, b| a.group.cmp(&b.group));
-    let mut look = Look { broker, image: broker.metadata.image(), look_ups: 0 };
+    let mut look = Look { coordinators, image: coordinators.metadata.image(), look_ups: 0 };
     overviews.into_iter().map(|overview| look.group(overview)).collect()
 }
 
 /// One round over all groups.
 struct Look<'a> {
-    broker: &'a Arc<Broker>,
+    coordinators: &'a Arc<Coordinators>,
     image: Arc<Image>,
     look_ups: usize,
 }
@@ -120,7 +119,7 @@ impl Look<'_> {
 
     fn find(&self, partition: &TopicPartition) -> Lookup {
         let topic = self.image.topic(partition.topic.as_str());
-        let find = |topic| self.broker.partitions.find(topic, partition.partition);
+        let find = |topic| self.coordinators.partitions.find(topic, partition.partition);
         topic.map_or(Lookup::Unknown, |topic| find(topic))
     }
 

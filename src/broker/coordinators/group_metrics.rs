@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Coordinators;
 use super::group_lag::{GroupLags, look_at};
-use crate::broker::Broker;
 use crate::broker::step::off_thread;
 use crate::config::Layers;
 use crate::coordinator::groups::{GroupOverview, GroupSummary, Groups};
@@ -60,9 +60,8 @@ struct Selection {
     selected: BTreeMap<String, GroupOverview>,
 }
 
-impl Broker {
-    /// Collects the groups of a scrape.
-    pub(crate) async fn scrape_groups(self: &Arc<Self>) -> GroupScrape {
+impl Coordinators {
+    pub(in crate::broker) async fn scrape_groups(self: &Arc<Self>) -> GroupScrape {
         let layers = Layers::of_statics(&self.settings.statics);
         let series_left = layers.size("highwater.metrics.group.series.max");
         let first = Selection { series_left, ..Selection::default() };
@@ -77,9 +76,9 @@ impl Broker {
                 (selection, _) = self.fold_shards(selection, Selection::add_shard).await;
             }
         }
-        let (Selection { mut scrape, selected, .. }, broker) = (selection, Arc::clone(self));
+        let (Selection { mut scrape, selected, .. }, coordinators) = (selection, Arc::clone(self));
         scrape.shown.groups =
-            off_thread(move || look_at(&broker, selected.into_values().collect())).await;
+            off_thread(move || look_at(&coordinators, selected.into_values().collect())).await;
         scrape
     }
 }

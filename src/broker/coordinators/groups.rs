@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::Coordinators;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
-use crate::broker::Broker;
+use crate::broker::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::step::{BoxFuture, Step};
 use crate::config::Overrides;
 use crate::coordinator::groups::{
@@ -16,9 +17,6 @@ use crate::env;
 use crate::observe::CoordinatorOf;
 use crate::types::{PartitionIndex, TopicName, TopicPartition};
 
-/// Where groups and offsets are kept (Kafka's `Topic.GROUP_METADATA_TOPIC_NAME`).
-pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
-
 /// The feature whose level 1 is the consumer protocol.
 pub const GROUP_VERSION: &str = "group.version";
 
@@ -28,33 +26,32 @@ const REBALANCE_PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
 impl Coordinated for Groups {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
 
-    fn coordinator(broker: &Broker) -> &Arc<Coordinator<Self>> {
-        &broker.groups
+    fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>> {
+        &coordinators.groups
     }
 }
 
 /// The coordinator of all groups.
-pub(in crate::broker) fn start(
+pub(super) fn start(
     parts: CoordinatorParts,
     settings: Arc<GroupSettings>,
 ) -> Arc<Coordinator<Groups>> {
-    let metrics = Arc::clone(&parts.metrics);
+    let metrics = Arc::clone(&parts.context.metrics);
     parts.start(
         CoordinatorOf::Groups,
         move || Groups::new(Arc::clone(&settings), Arc::clone(&metrics)),
-        Broker::run_group_errand,
+        Coordinators::run_group_errand,
     )
 }
 
-impl Broker {
-    /// Makes sure that groups have a place: creates `__consumer_offsets` when it is first needed.
-    pub fn ensure_group_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
+impl Coordinators {
+    pub(in crate::broker) fn ensure_group_topic(
+        self: &Arc<Self>,
+    ) -> Step<Result<(), CoordinatorError>> {
         self.ensure_topic_of::<Groups>()
     }
 
-    /// Sends a command to the shard of `group`. It is queued, behind those that came earlier, before this returns, unless
-    /// the very first one must create `__consumer_offsets`.
-    pub fn group_call(
+    pub(in crate::broker) fn group_call(
         self: &Arc<Self>,
         group: &str,
         command: GroupCommand,
@@ -62,16 +59,14 @@ impl Broker {
         self.call_shard_of::<Groups>(group, command)
     }
 
-    /// Sends a command to every shard that has a log; the answers in order of the shards.
-    pub fn group_call_each(
+    pub(in crate::broker) fn group_call_each(
         &self,
         command: impl Fn() -> GroupCommand,
     ) -> BoxFuture<Vec<Result<GroupReply, CoordinatorError>>> {
         self.call_each_shard_of::<Groups>(command)
     }
 
-    /// About how much memory the shard of a group takes, and so the group at most.
-    pub fn group_state_bytes(&self, group: &str) -> usize {
+    pub(in crate::broker) fn group_state_bytes(&self, group: &str) -> usize {
         let shard_bytes = self.state_bytes_of::<Groups>(group);
         // A small group is packed to a tenth of its size or more.
         shard_bytes + (shard_bytes * 10).min(UNPACKED_GROUP_BYTES_MAX)
@@ -97,15 +92,11 @@ impl Broker {
         }));
     }
 
-    /// Sends everyone away who waits for a group; what comes from now on hears that this is not its coordinator. What was
-    /// acknowledged is in the log.
-    pub fn stop_groups(&self) {
+    pub(in crate::broker) fn stop_groups(&self) {
         self.groups.close();
     }
 
-    /// True if members of the consumer protocol are served (KIP-848): the cluster has been brought to it, which one that an
-    /// older Kafka made has not, since its owner may want to go back there; and the settings do not exclude it.
-    pub fn serves_consumer_protocol(&self) -> bool {
+    pub(in crate::broker) fn serves_consumer_protocol(&self) -> bool {
         let is_finalized =
             self.metadata.image().features.get(GROUP_VERSION).is_some_and(|&level| level >= 1);
         let none = Overrides::new();
@@ -113,8 +104,7 @@ impl Broker {
         is_finalized && protocols.iter().any(|protocol| protocol == "consumer")
     }
 
-    /// The partition of `__consumer_offsets` that keeps a group; `None` before the topic exists.
-    pub fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
+    pub(in crate::broker) fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
         self.shard_of::<Groups>(group)
     }
 }

@@ -1,9 +1,129 @@
-//! Hosts the group and transaction coordinators.
+//! The component that hosts the group and transaction coordinators. Their state machines are in
+//! `crate::coordinator`; this module connects them to partitions and routes requests to their shards.
+//!
+//! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
+//!   partition of an internal topic.
+//! - `groups`, `group_lag` and `group_metrics` are the entry points for groups.
+//! - `transactions` is the entry point for transactions, and writes transaction markers.
+//! - `producer_ids` allocates producer ids.
 
-pub(super) mod group_lag;
-pub(super) mod group_metrics;
-pub(super) mod groups;
-pub(super) mod producer_ids;
-pub(super) mod shard_log;
-pub(super) mod shards;
-pub(super) mod transactions;
+mod group_lag;
+mod group_metrics;
+mod groups;
+mod producer_ids;
+mod shard_log;
+mod shards;
+mod transactions;
+
+use std::fmt::Debug;
+use std::sync::{Arc, Weak};
+
+pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
+pub(crate) use self::group_metrics::GroupScrape;
+pub use self::groups::GROUP_VERSION;
+use self::producer_ids::ProducerIds;
+pub(crate) use self::shards::Coordinated;
+pub use self::shards::CoordinatorError;
+use self::shards::CoordinatorParts;
+use self::transactions::Errands;
+pub use self::transactions::{
+    DescribeProducersError, MarkError, OpenTransactions, TRANSACTION_VERSION, WriteMarker,
+};
+use super::admin::configs::BrokerConfigs;
+use super::admin::topics::CreateTopicError;
+use super::context::Context;
+use super::registry::PartitionRegistry;
+use crate::config::{BrokerSettings, Layers};
+use crate::coordinator::groups::{GroupSettings, Groups};
+use crate::coordinator::runtime::{Coordinator, StateMemory};
+use crate::coordinator::transactions::{TransactionSettings, Transactions};
+use crate::env::{Env, Shutdown};
+use crate::metadata::MetadataStore;
+
+/// Creates the internal topic of a coordinator on first use.
+pub(super) trait InternalTopicCreator: Debug + Send + Sync {
+    /// Succeeds if the topic already exists. Blocks.
+    fn create(&self, name: &'static str) -> Result<(), CreateTopicError>;
+}
+
+/// Owns the group coordinator, the transaction coordinator and the producer id allocator.
+#[derive(Debug)]
+pub(crate) struct Coordinators {
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    shutdown: Shutdown,
+    topic_creator: Box<dyn InternalTopicCreator>,
+    groups: Arc<Coordinator<Groups>>,
+    transactions: Arc<Coordinator<Transactions>>,
+    transaction_settings: Arc<TransactionSettings>,
+    marker_writer: Errands,
+    producer_ids: Arc<ProducerIds>,
+}
+
+impl Coordinators {
+    /// Creates the coordinators without loading any shard. `memory` accounts for their state.
+    pub(super) fn new(
+        context: &Context,
+        memory: &Arc<StateMemory>,
+        topic_creator: Box<dyn InternalTopicCreator>,
+    ) -> Arc<Self> {
+        let Context { env, settings, metadata, partitions, shutdown, .. } = context.clone();
+        let producer_ids = ProducerIds::new(Arc::clone(&metadata));
+        let configs = BrokerConfigs::at(&settings, &metadata.image());
+        let transaction_settings = Arc::new(TransactionSettings::of(configs.layers()));
+        Arc::new_cyclic(|this| {
+            let parts = CoordinatorParts {
+                context: context.clone(),
+                memory: Arc::clone(memory),
+                coordinators: Weak::clone(this),
+            };
+            let groups = start_groups(parts.clone(), &settings);
+            let transactions = transactions::start(
+                parts,
+                Arc::clone(&transaction_settings),
+                Arc::clone(&producer_ids),
+            );
+            Self {
+                env,
+                settings,
+                metadata,
+                partitions,
+                shutdown,
+                topic_creator,
+                groups,
+                transactions,
+                transaction_settings,
+                marker_writer: Errands::default(),
+                producer_ids,
+            }
+        })
+    }
+
+    /// Starts loading every shard that has a log.
+    pub(super) fn load_shards(&self) {
+        self.load_shards_of::<Groups>();
+        self.load_shards_of::<Transactions>();
+    }
+}
+
+fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coordinator<Groups>> {
+    let metadata = Arc::clone(&parts.context.metadata);
+    let layers = Layers::of_statics(&settings.statics);
+    let groups = groups::start(parts, Arc::new(GroupSettings::of(settings.node_id, layers)));
+    tell_of_changes(&metadata, &groups);
+    groups
+}
+
+/// Groups hear of topics and configs that change.
+fn tell_of_changes(metadata: &MetadataStore, groups: &Arc<Coordinator<Groups>>) {
+    let groups = Arc::downgrade(groups);
+    metadata.subscribe(Box::new(move |before, after| {
+        let same = Arc::ptr_eq(&before.topics, &after.topics)
+            && Arc::ptr_eq(&before.configs, &after.configs);
+        if !same && let Some(groups) = groups.upgrade() {
+            groups.image_changed();
+        }
+    }));
+}

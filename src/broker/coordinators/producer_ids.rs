@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::broker::Broker;
+use super::Coordinators;
 use crate::broker::step::{Step, off_thread};
 use crate::coordinator::transactions::ProducerIdSource;
 use crate::env;
@@ -43,7 +43,7 @@ impl ProducerIdSource for ProducerIds {
 
 impl ProducerIds {
     /// Without a block until the first id is asked for.
-    pub(in crate::broker) fn new(store: Arc<MetadataStore>) -> Arc<Self> {
+    pub(super) fn new(store: Arc<MetadataStore>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             block: Mutex::default(),
             refilling: Mutex::default(),
@@ -91,9 +91,10 @@ fn take_first(block: &mut Option<ProducerIdBlock>) -> Option<ProducerId> {
     Some(id)
 }
 
-impl Broker {
-    /// Makes sure that an id is at hand for a coordinator, which cannot wait for one.
-    pub fn ensure_producer_ids(self: &Arc<Self>) -> Step<Result<(), MetadataError>> {
+impl Coordinators {
+    pub(in crate::broker) fn ensure_producer_ids(
+        self: &Arc<Self>,
+    ) -> Step<Result<(), MetadataError>> {
         if self.producer_ids.is_at_hand() {
             return Step::Now(Ok(()));
         }
@@ -101,8 +102,9 @@ impl Broker {
         Step::later(off_thread(move || ids.refill()))
     }
 
-    /// A producer id that nobody had before.
-    pub fn next_producer_id(self: &Arc<Self>) -> Step<Result<ProducerId, MetadataError>> {
+    pub(in crate::broker) fn next_producer_id(
+        self: &Arc<Self>,
+    ) -> Step<Result<ProducerId, MetadataError>> {
         if let Some(id) = self.producer_ids.take() {
             return Step::Now(Ok(id));
         }

@@ -1,14 +1,12 @@
 //! The log of a coordinator's shard: one partition of an internal topic.
 
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use crate::broker::Broker;
-use crate::broker::partition::sync_waiter::SyncWait;
-use crate::broker::partition::{Partition, SyncNeed};
+use crate::broker::partition::{Partition, SyncNeed, SyncWait};
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::step::off_thread;
-use crate::config::{TargetCodec, TopicSettings};
+use crate::config::{BrokerSettings, TargetCodec, TopicSettings};
 use crate::coordinator::machine::{KeyValue, LogProducer, Outcome};
 use crate::coordinator::runtime::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
@@ -18,21 +16,23 @@ use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::compress::Compression;
 use crate::log::{Appended, LogEntry, LogEntryKind, Origin, build_marker};
 use crate::metadata::{ConfigResource, MetadataStore};
+use crate::observe::Health;
 use crate::types::{PartitionIndex, ProducerIdAndEpoch, Timestamp};
 
 /// What `/readyz` says to do about a log that cannot be loaded.
 const REMEDY: &str =
-    "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`";
+    "if the log is damaged, stop the coordinators and run `highwater repair --data-dir DIR`";
 
 /// A partition of an internal topic, found anew for each use: the topic may be deleted and made again.
 #[derive(Clone, Debug)]
-pub(in crate::broker) struct CoordinatorLog {
-    pub(in crate::broker) env: Env,
-    pub(in crate::broker) metadata: Arc<MetadataStore>,
-    pub(in crate::broker) partitions: Arc<PartitionRegistry>,
-    pub(in crate::broker) broker: Weak<Broker>,
-    pub(in crate::broker) topic: &'static str,
-    pub(in crate::broker) index: PartitionIndex,
+pub(super) struct CoordinatorLog {
+    pub(super) env: Env,
+    pub(super) metadata: Arc<MetadataStore>,
+    pub(super) partitions: Arc<PartitionRegistry>,
+    pub(super) settings: Arc<BrokerSettings>,
+    pub(super) health: Arc<Health>,
+    pub(super) topic: &'static str,
+    pub(super) index: PartitionIndex,
 }
 
 impl ShardLog for CoordinatorLog {
@@ -100,14 +100,13 @@ impl ShardLog for CoordinatorLog {
     }
 
     fn message_bytes_max(&self) -> usize {
-        let Some(broker) = self.broker.upgrade() else { return 0 };
         let image = self.metadata.image();
         let overrides = |resource| image.overrides(&resource);
-        let node = overrides(ConfigResource::Broker(broker.settings.node_id));
+        let node = overrides(ConfigResource::Broker(self.settings.node_id));
         let cluster = overrides(ConfigResource::ClusterDefault);
         let topic =
             image.topic(self.topic).map(|it| overrides(ConfigResource::Topic(it.name.clone())));
-        let layers = broker.settings.layers(&node, &cluster);
+        let layers = self.settings.layers(&node, &cluster);
         let settings = TopicSettings::resolve(layers, &topic.unwrap_or_default());
         usize::try_from(settings.max_message_bytes).unwrap_or(0)
     }
@@ -116,11 +115,10 @@ impl ShardLog for CoordinatorLog {
 impl CoordinatorLog {
     /// Shows in `/readyz` whether the shard could be loaded.
     fn report_health(&self, error: Option<&ShardLogError>) {
-        let Some(broker) = self.broker.upgrade() else { return };
         let subject = format!("the coordinator of {}-{}", self.topic, self.index);
         match error {
-            None => broker.health.clear_offline(subject),
-            Some(error) => broker.health.set_offline(subject, format!("{error}; {REMEDY}")),
+            None => self.health.clear_offline(subject),
+            Some(error) => self.health.set_offline(subject, format!("{error}; {REMEDY}")),
         }
     }
 
@@ -141,9 +139,7 @@ impl CoordinatorLog {
     }
 
     fn find(&self) -> Lookup {
-        let image = self.metadata.image();
-        let topic = image.topic(self.topic);
-        topic.map_or(Lookup::Unknown, |topic| self.partitions.find(topic, self.index))
+        self.partitions.find_by_name(self.topic, self.index)
     }
 
     /// Blocks.

@@ -4,47 +4,46 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::Coordinators;
 use super::shard_log::CoordinatorLog;
-use crate::broker::Broker;
 use crate::broker::admin::topics::CreateTopicError;
+use crate::broker::context::Context;
 use crate::broker::registry::PartitionRegistry;
 use crate::broker::step::{BoxFuture, Step, off_thread};
 use crate::coordinator::machine::Machine;
 use crate::coordinator::runtime::{
     CallError, Coordinator, Inspected, NewCoordinator, ShardLog, ShardView, StateMemory,
 };
-use crate::env::Env;
-use crate::metadata::{Image, MetadataStore};
-use crate::observe::{CoordinatorOf, Metrics};
+use crate::metadata::Image;
+use crate::observe::CoordinatorOf;
 use crate::types::PartitionIndex;
 
-/// What every coordinator is made of.
+/// What is needed to start a coordinator.
 #[derive(Clone)]
-pub(in crate::broker) struct CoordinatorParts {
-    pub(in crate::broker) env: Env,
-    pub(in crate::broker) metadata: Arc<MetadataStore>,
-    pub(in crate::broker) partitions: Arc<PartitionRegistry>,
-    pub(in crate::broker) metrics: Arc<Metrics>,
-    pub(in crate::broker) memory: Arc<StateMemory>,
-    /// Carries out errands.
-    pub(in crate::broker) broker: Weak<Broker>,
+pub(super) struct CoordinatorParts {
+    pub(super) context: Context,
+    pub(super) memory: Arc<StateMemory>,
+    /// Runs the effects that the shards emit.
+    pub(super) coordinators: Weak<Coordinators>,
 }
 
 impl CoordinatorParts {
     /// The coordinator of a state machine.
-    pub(in crate::broker) fn start<M: Coordinated>(
+    pub(super) fn start<M: Coordinated>(
         self,
         coordinates: CoordinatorOf,
         machine: impl Fn() -> M + Send + Sync + 'static,
-        run_errand: fn(Arc<Broker>, PartitionIndex, M::Errand),
+        run_errand: fn(Arc<Coordinators>, PartitionIndex, M::Errand),
     ) -> Arc<Coordinator<M>> {
-        let Self { env, metadata, partitions, metrics, memory, broker } = self;
+        let Self { context, memory, coordinators } = self;
+        let Context { env, settings, metadata, partitions, metrics, health, .. } = context;
         let store = Arc::clone(&metadata);
         let log = CoordinatorLog {
             env: env.clone(),
             metadata,
             partitions,
-            broker: Weak::clone(&broker),
+            settings,
+            health,
             topic: M::TOPIC,
             index: PartitionIndex::new(0),
         };
@@ -59,8 +58,8 @@ impl CoordinatorParts {
                 Arc::new(CoordinatorLog { index, ..log.clone() }) as Arc<dyn ShardLog>
             }),
             errands: Box::new(move |shard, errand| {
-                if let Some(broker) = broker.upgrade() {
-                    run_errand(broker, shard, errand);
+                if let Some(coordinators) = coordinators.upgrade() {
+                    run_errand(coordinators, shard, errand);
                 }
             }),
         })
@@ -73,7 +72,7 @@ pub(crate) trait Coordinated: Machine {
     const TOPIC: &'static str;
 
     /// Its coordinator.
-    fn coordinator(broker: &Broker) -> &Arc<Coordinator<Self>>;
+    fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>>;
 }
 
 /// Why a shard cannot be reached.
@@ -92,25 +91,25 @@ pub enum CoordinatorError {
     Call(#[from] CallError),
 }
 
-impl Broker {
+impl Coordinators {
     /// Makes sure that the shards of a coordinator have a place: creates its topic when it is first needed.
-    pub(in crate::broker) fn ensure_topic_of<M: Coordinated>(
+    pub(super) fn ensure_topic_of<M: Coordinated>(
         self: &Arc<Self>,
     ) -> Step<Result<(), CoordinatorError>> {
         let topic = M::TOPIC;
         if self.metadata.image().topic(topic).is_some() {
             return Step::Now(Ok(()));
         }
-        let broker = Arc::clone(self);
+        let coordinators = Arc::clone(self);
         Step::later(off_thread(move || {
-            let made = broker.create_internal_topic(topic);
+            let made = coordinators.topic_creator.create(topic);
             made.map_err(|source| CoordinatorError::NoTopic { topic, source })
         }))
     }
 
     /// Sends a command to the shard that keeps `name`. It is queued, behind those that came earlier, before this returns,
     /// unless the very first one must create the topic.
-    pub(in crate::broker) fn call_shard_of<M: Coordinated>(
+    pub(super) fn call_shard_of<M: Coordinated>(
         self: &Arc<Self>,
         name: &str,
         command: M::Command,
@@ -119,16 +118,16 @@ impl Broker {
             let answer = M::coordinator(self).call(shard, command);
             return Box::pin(async move { Ok(answer.await?) });
         }
-        let (broker, name) = (Arc::clone(self), name.to_owned());
+        let (coordinators, name) = (Arc::clone(self), name.to_owned());
         Box::pin(async move {
-            broker.ensure_topic_of::<M>().finish().await?;
-            let shard = broker.shard_of::<M>(&name).ok_or(CallError::NotAvailable)?;
-            Ok(M::coordinator(&broker).call(shard, command).await?)
+            coordinators.ensure_topic_of::<M>().finish().await?;
+            let shard = coordinators.shard_of::<M>(&name).ok_or(CallError::NotAvailable)?;
+            Ok(M::coordinator(&coordinators).call(shard, command).await?)
         })
     }
 
     /// Sends a command to every shard that has a log; the answers in order of the shards.
-    pub(in crate::broker) fn call_each_shard_of<M: Coordinated>(
+    pub(super) fn call_each_shard_of<M: Coordinated>(
         &self,
         command: impl Fn() -> M::Command,
     ) -> BoxFuture<Vec<Result<M::Reply, CoordinatorError>>> {
@@ -145,9 +144,7 @@ impl Broker {
         })
     }
 
-    /// Folds `visit` over the shards that have a log, one after the other, on the blocking pool.
-    /// Returns the result and, for each shard, whether it was visited.
-    pub(crate) async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
+    pub(in crate::broker) async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
         &self,
         initial: A,
         visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
@@ -164,20 +161,20 @@ impl Broker {
     }
 
     /// About how much memory the shard that keeps `name` takes: nothing that it knows of `name` takes more.
-    pub(in crate::broker) fn state_bytes_of<M: Coordinated>(&self, name: &str) -> usize {
+    pub(super) fn state_bytes_of<M: Coordinated>(&self, name: &str) -> usize {
         self.shard_of::<M>(name).map_or(0, |shard| M::coordinator(self).state_bytes(shard))
     }
 
     /// Shards that have a log are read at once, in the background, so that time-outs and expiry go on after a restart and
     /// transactions that are prepared end.
-    pub(in crate::broker) fn load_shards_of<M: Coordinated>(&self) {
+    pub(super) fn load_shards_of<M: Coordinated>(&self) {
         for shard in shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC) {
             M::coordinator(self).load(shard);
         }
     }
 
     /// The partition of the coordinator's topic that keeps `name`; `None` before the topic exists.
-    pub(in crate::broker) fn shard_of<M: Coordinated>(&self, name: &str) -> Option<PartitionIndex> {
+    pub(super) fn shard_of<M: Coordinated>(&self, name: &str) -> Option<PartitionIndex> {
         Some(partition_for(name, self.metadata.image().topic(M::TOPIC)?.partitions.len()))
     }
 }

@@ -4,29 +4,28 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::broker::Broker;
+use super::DataPlane;
 use crate::env::{self, Pool};
 
-impl Broker {
-    /// Starts to drop the caches if the budget is short and they hold any of it.
-    pub(crate) fn evict_caches_if_short(self: &Arc<Self>) {
+impl DataPlane {
+    pub(in crate::broker) fn evict_caches_if_short(self: &Arc<Self>) {
         let holds = |pool| self.budget.pool(pool).used_bytes() > 0;
         let is_useful =
             self.budget.is_short() && (holds(Pool::TailCache) || holds(Pool::FetchSessions));
         if !is_useful || self.is_evicting_caches.swap(true, Ordering::AcqRel) {
             return;
         }
-        let broker = Arc::clone(self);
+        let this = Arc::clone(self);
         // Detached: it changes no file and ends by itself.
         drop(env::spawn_blocking(move || {
-            broker.fetch_sessions.evict_idle(broker.env.clock.monotonic());
-            for partition in broker.partitions.open_partitions() {
+            this.fetch_sessions.evict_idle(this.env.clock.monotonic());
+            for partition in this.partitions.open_partitions() {
                 let mut appender = partition.lock();
                 appender.log.drop_tail();
                 partition.publish(&appender);
             }
-            broker.partitions.trim_tail_pool();
-            broker.is_evicting_caches.store(false, Ordering::Release);
+            this.partitions.trim_tail_pool();
+            this.is_evicting_caches.store(false, Ordering::Release);
         }));
     }
 }

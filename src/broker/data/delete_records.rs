@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker::Broker;
-use crate::broker::partition::Partition;
-use crate::broker::partition::sync_waiter::SyncWait;
+use super::DataPlane;
+use crate::broker::internal_topics::is_internal;
+use crate::broker::partition::{Partition, SyncWait};
 use crate::broker::registry::Lookup;
 use crate::broker::scheduler::Job;
 use crate::broker::step::{Step, off_thread};
@@ -48,18 +48,17 @@ pub enum DeleteRecordsError {
 /// New log starts in the order of the request.
 pub type DeletedRecords = Vec<Result<Offset, DeleteRecordsError>>;
 
-impl Broker {
-    /// Raises log starts.
-    pub fn delete_records(
+impl DataPlane {
+    pub(in crate::broker) fn delete_records(
         self: &Arc<Self>,
         asked: Vec<DeleteRecords>,
         timeout: Duration,
     ) -> Step<DeletedRecords> {
-        let broker = Arc::clone(self);
+        let this = Arc::clone(self);
         Step::serial(async move {
             let (opened, wait) = off_thread(move || open_all(asked)).await;
-            let in_time = tokio::time::timeout(timeout, wait.settled()).await.is_ok();
-            Step::Now(off_thread(move || broker.raise_all(&opened, in_time)).await)
+            let in_time = this.env.clock.timeout(timeout, wait.settled()).await.is_ok();
+            Step::Now(off_thread(move || this.raise_all(&opened, in_time)).await)
         })
     }
 
@@ -100,7 +99,7 @@ impl Broker {
             Err(error) if !is_no_room(&error) => {
                 partition.fail("sealing a deleted segment", &error)
             }
-            _ => partition.directory().plan(Job::RetentionOf(Arc::downgrade(partition))),
+            _ => self.scheduler.plan(0, Job::RetentionOf(Arc::downgrade(partition))),
         }
     }
 }
@@ -150,10 +149,7 @@ fn check(partition: &Partition) -> Result<(), DeleteRecordsError> {
         return Err(DeleteRecordsError::Storage);
     }
     let topic = partition.topic();
-    if matches!(
-        topic.name.as_str(),
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state"
-    ) {
+    if is_internal(topic.name.as_str()) {
         return Err(DeleteRecordsError::InternalTopic);
     }
     if !topic.policy().settings.cleanup_policy.delete {

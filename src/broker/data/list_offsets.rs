@@ -5,12 +5,11 @@
 
 use std::sync::Arc;
 
+use super::DataPlane;
 use super::fetch::{
     FetchError, check_leader_epoch, end_of_epoch, end_of_epoch_unwritten, read_failed,
 };
-use crate::broker::Broker;
-use crate::broker::partition::Partition;
-use crate::broker::partition::sync_waiter::SyncWait;
+use crate::broker::partition::{Partition, SyncWait};
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::{Step, off_thread};
 use crate::log::{Isolation, TimeQuery};
@@ -64,9 +63,8 @@ impl ListedOffset {
 /// Answers in the order of the questions. The errors are those of a fetch, but for `OutOfRange`.
 pub type ListedOffsets = Vec<Result<ListedOffset, FetchError>>;
 
-impl Broker {
-    /// Answers questions about offsets.
-    pub fn list_offsets(
+impl DataPlane {
+    pub(in crate::broker) fn list_offsets(
         self: &Arc<Self>,
         questions: Vec<OffsetQuestion>,
         isolation: Isolation,

@@ -1,15 +1,11 @@
 //! What the use cases count.
 
-use std::time::Duration;
-
-use super::fetch::{FetchError, Fetched};
-use crate::broker::Broker;
 use crate::log::Appended;
 use crate::observe::{Gauge, Metrics};
 
 /// The appends of one request: summed first, so that each counter, which all threads share, is touched once.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Appends {
+pub(super) struct Appends {
     records: u64,
     bytes: u64,
     batches: u64,
@@ -20,7 +16,7 @@ pub(in crate::broker) struct Appends {
 
 impl Appends {
     /// Adds an append of `bytes`, or that there was none.
-    pub(in crate::broker) fn add(&mut self, bytes: usize, appended: Option<&Appended>) {
+    pub(super) fn add(&mut self, bytes: usize, appended: Option<&Appended>) {
         match appended {
             None => {
                 self.failed += 1;
@@ -37,7 +33,7 @@ impl Appends {
     }
 
     /// Counts them.
-    pub(in crate::broker) fn count_in(self, metrics: &Metrics) {
+    pub(super) fn count_in(self, metrics: &Metrics) {
         metrics.produce_requests.add(self.batches + self.duplicates + self.failed);
         metrics.messages_in.add(self.records);
         metrics.bytes_in.add(self.bytes);
@@ -52,22 +48,11 @@ impl Appends {
     }
 }
 
-/// Counts what a fetch answers.
-pub(in crate::broker) fn fetched(metrics: &Metrics, answers: &[Result<Fetched, FetchError>]) {
-    let failed = answers.iter().filter(|answer| answer.is_err()).count();
-    let bytes: usize = answers.iter().flatten().map(|fetched| fetched.records.len).sum();
-    metrics.fetch_requests.add(as_u64(answers.len()));
-    metrics.bytes_out.add(as_u64(bytes));
-    if failed > 0 {
-        metrics.fetch_failed.add(as_u64(failed));
-    }
-}
-
 /// Something that waits now; counted until it is dropped.
-pub(in crate::broker) struct Waiting<'a>(&'a Gauge);
+pub(super) struct Waiting<'a>(&'a Gauge);
 
 impl<'a> Waiting<'a> {
-    pub(in crate::broker) fn begin(gauge: &'a Gauge) -> Self {
+    pub(super) fn begin(gauge: &'a Gauge) -> Self {
         gauge.increment();
         Self(gauge)
     }
@@ -79,27 +64,6 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// A fetch that waits for data; how long it waited is counted when it is dropped.
-pub(in crate::broker) struct FetchWaiting<'a> {
-    broker: &'a Broker,
-    since: Duration,
-    _waiting: Waiting<'a>,
-}
-
-impl<'a> FetchWaiting<'a> {
-    pub(in crate::broker) fn begin(broker: &'a Broker) -> Self {
-        let _waiting = Waiting::begin(&broker.metrics.fetches_waiting);
-        Self { broker, since: broker.env.clock.monotonic(), _waiting }
-    }
-}
-
-impl Drop for FetchWaiting<'_> {
-    fn drop(&mut self) {
-        let waited = self.broker.env.clock.monotonic().saturating_sub(self.since);
-        self.broker.metrics.fetch_wait_seconds.observe(waited);
-    }
-}
-
-fn as_u64(count: usize) -> u64 {
+pub(super) fn as_u64(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }

@@ -1,9 +1,81 @@
-//! The data plane: Produce, Fetch, ListOffsets and DeleteRecords.
+//! The data plane: the requests that write, read and delete records.
+//!
+//! - `produce`: Produce, including transaction verification.
+//! - `fetch`: Fetch, including delayed fetches and incremental fetch sessions.
+//! - `list_offsets`: ListOffsets and OffsetForLeaderEpoch.
+//! - `delete_records`: DeleteRecords.
+//! - `cache_eviction` drops the read caches when memory is short.
 
-pub(super) mod cache_eviction;
+mod cache_eviction;
 pub(super) mod delete_records;
 pub(super) mod fetch;
 pub(super) mod list_offsets;
-pub(super) mod metrics;
+mod metrics;
 pub(super) mod produce;
-pub use self::fetch::sessions as fetch_sessions;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use self::fetch::sessions::FetchSessions;
+use super::context::Context;
+use super::coordinators::Coordinators;
+use super::dynamic_config::SettingsInForce;
+use super::log_dir::stalls::Stalls;
+use super::registry::PartitionRegistry;
+use super::scheduler::Agenda;
+use crate::config::BrokerSettings;
+use crate::env::{ByteBudget, Env};
+use crate::metadata::MetadataStore;
+use crate::observe::Metrics;
+
+/// Serves the requests that write, read and delete records.
+#[derive(Debug)]
+pub(super) struct DataPlane {
+    env: Env,
+    settings: Arc<BrokerSettings>,
+    dynamic_config: Arc<SettingsInForce>,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    scheduler: Arc<Agenda>,
+    budget: Arc<ByteBudget>,
+    metrics: Arc<Metrics>,
+    /// Verifies transactional batches.
+    coordinators: Arc<Coordinators>,
+    fetch_sessions: FetchSessions,
+    stalls: Stalls,
+    is_evicting_caches: AtomicBool,
+}
+
+impl DataPlane {
+    pub(super) fn new(
+        context: &Context,
+        coordinators: Arc<Coordinators>,
+        fetch_sessions: FetchSessions,
+    ) -> Arc<Self> {
+        let Context {
+            env,
+            settings,
+            dynamic_config,
+            metadata,
+            partitions,
+            scheduler,
+            budget,
+            metrics,
+            ..
+        } = context.clone();
+        Arc::new(Self {
+            env,
+            settings,
+            dynamic_config,
+            metadata,
+            partitions,
+            scheduler,
+            budget,
+            metrics,
+            coordinators,
+            fetch_sessions,
+            stalls: Stalls::default(),
+            is_evicting_caches: AtomicBool::new(false),
+        })
+    }
+}

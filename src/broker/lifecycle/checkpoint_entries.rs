@@ -4,9 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::discovery::Found;
-use crate::broker::log_dir::directory::DataDirectory;
-use crate::broker::registry::checkpoints::CHECKPOINTS;
+use super::Found;
+use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
 use crate::log::topic_id_in;
 use crate::metadata::Image;
 use crate::storage::deleted_name;
@@ -15,7 +14,7 @@ use crate::types::{BrokerId, TopicId, TopicPartition, Uuid};
 /// Discards entries that the first release kept for a deleted topic until its next periodic checkpoint. They
 /// are recognised by that topic's `-delete` directory, which is kept about as long. If the entry was
 /// the successor's after all, its log is merely recovered and cleaned from the beginning. Blocks.
-pub(in crate::broker) fn discard_inherited(
+pub(super) fn discard_inherited(
     directory: &Arc<DataDirectory>,
     being_deleted: &[String],
     held: &[TopicPartition],
@@ -47,7 +46,7 @@ pub(in crate::broker) fn discard_inherited(
 
 /// Adds the partitions that had a log but have no directory to `found`, and returns them. They fail
 /// to open, and keep their checkpoint entries.
-pub(in crate::broker) fn add_absent(
+pub(super) fn add_absent(
     directories: &[Arc<DataDirectory>],
     found: &mut Found,
     image: &Image,
@@ -82,7 +81,7 @@ pub(in crate::broker) fn add_absent(
 }
 
 /// Discards the checkpoint entries of partitions that are not in this log directory.
-pub(in crate::broker) fn discard_orphans(directory: &Arc<DataDirectory>, found: &Found) {
+pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &Found) {
     for name in checkpointed(directory) {
         if !found.get(name).is_some_and(|place| Arc::ptr_eq(place, directory)) {
             directory.discard_entries(name);

@@ -6,40 +6,41 @@
 //! - Where the metadata names another directory than the one that holds the partition, it is told (Kafka's
 //!   `ReplicaManager.maybeUpdateTopicAssignment`).
 
-use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
 use super::future_logs::{FoundCopy, settle_copies};
-use super::startup::OpenBroker;
+use super::{Found, OpenBroker};
 use crate::broker::background::moves::Move;
-use crate::broker::log_dir::directory::{DataDirectory, DirectoryFailures};
-use crate::broker::registry::{FailedDirectory, Placement};
+use crate::broker::listeners::DirectoryEventHandler;
+use crate::broker::log_dir::{
+    DataDirectory, DirectoryFailures, DirectoryListener, FailedDirectory,
+};
+use crate::broker::registry::Placement;
+use crate::broker::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::broker::scheduler::{Agenda, Job};
+use crate::broker::sync::{SyncQueues, SyncThreads};
 use crate::env::Env;
-use crate::log::topic_id_in;
 use crate::metadata::{DirectoryAssignment, Image};
-use crate::storage::{LastStop, LogDirectory, OpenDirectoryError, deleted_name, stray_name};
+use crate::observe::Metrics;
+use crate::storage::{LastStop, LogDirectory, OpenDirectoryError};
 use crate::types::{BrokerId, TopicPartition};
 
 /// What there is.
 #[derive(Debug)]
-pub(in crate::broker) struct FoundPartitions {
+pub(super) struct FoundPartitions {
     /// Where the partitions lie.
-    pub(in crate::broker) placement: Placement,
+    pub(super) placement: Placement,
+    pub(super) sync_threads: SyncThreads,
     /// Moves that go on.
-    pub(in crate::broker) moves: Vec<Arc<Move>>,
+    pub(super) moves: Vec<Arc<Move>>,
     /// Partitions that had a log and have no directory.
-    pub(in crate::broker) absent: Vec<TopicPartition>,
+    pub(super) absent: Vec<TopicPartition>,
 }
-
-/// Partitions by the directory that holds them.
-pub(in crate::broker) type Found = HashMap<TopicPartition, Arc<DataDirectory>>;
 
 /// Takes note of what lies in the log directories, and starts the threads that sync them. A directory that fails here is left
 /// out, unless it holds the metadata. Blocks.
-pub(in crate::broker) fn start_directories(
+pub(super) fn start_directories(
     args: &mut OpenBroker,
     image: &Image,
     agenda: &Arc<Agenda>,
@@ -51,6 +52,11 @@ pub(in crate::broker) fn start_directories(
         Arc::clone(&args.health),
         Arc::clone(&args.metrics),
     );
+    let listener: Arc<dyn DirectoryListener> = Arc::new(DirectoryEventHandler {
+        scheduler: Arc::clone(agenda),
+        checkpoint_interval_ms: args.settings.log_flush_offset_checkpoint_interval_ms,
+    });
+    let mut sync_threads = SyncThreads::default();
     let node = args.settings.node_id;
     let mut failed = std::mem::take(&mut args.failed_directories);
     for failed in &failed {
@@ -67,9 +73,10 @@ pub(in crate::broker) fn start_directories(
             agenda.plan(0, Job::RemoveDirectory(directory.path().join(name)));
         }
         let path = directory.path().to_owned();
-        let (agenda, failures) = (Arc::clone(agenda), Arc::clone(&failures));
-        match DataDirectory::start(&args.env, directory, agenda, Arc::clone(&failures)) {
-            Ok(directory) => {
+
+        match start_directory(&args.env, &args.metrics, directory, &listener, &failures) {
+            Ok((directory, queues)) => {
+                sync_threads.add(queues);
                 discard_inherited(&directory, &being_deleted, &held, image);
                 take_in(&mut found, held, &directory, image, node);
                 copies.extend(futures.into_iter().map(|(name, directory_name)| FoundCopy {
@@ -86,11 +93,27 @@ pub(in crate::broker) fn start_directories(
             Err(error) => return Err(error),
         }
     }
-    let moves = settle_copies(args, image, &mut found, copies, !failed.is_empty());
+    let moves = settle_copies(args, image, agenda, &mut found, copies, !failed.is_empty());
     tell_metadata(args, image, &found);
     let absent = add_absent(&directories, &mut found, image, node);
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
-    Ok(FoundPartitions { placement: Placement::new(directories, failed, found), moves, absent })
+    let placement = Placement::new(directories, failed, found);
+    Ok(FoundPartitions { placement, sync_threads, moves, absent })
+}
+
+/// Starts the sync threads of a log directory and reads its checkpoints.
+fn start_directory(
+    env: &Env,
+    metrics: &Arc<Metrics>,
+    directory: LogDirectory,
+    listener: &Arc<dyn DirectoryListener>,
+    failures: &Arc<DirectoryFailures>,
+) -> Result<(Arc<DataDirectory>, SyncQueues), OpenDirectoryError> {
+    let queues = SyncQueues::start(env, directory.directory_id(), metrics)
+        .map_err(|source| OpenDirectoryError::Io { path: directory.path().to_owned(), source })?;
+    let directory =
+        DataDirectory::start(env, directory, Arc::clone(listener), Arc::clone(failures))?;
+    Ok((directory, queues))
 }
 
 /// Adds the partitions of one directory.
@@ -117,7 +140,7 @@ fn take_in(
             served = %kept.path().display(),
             "two log directories hold the partition"
         );
-        set_stray(left.env(), left.path(), &name);
+        rename_to_stray(left.env(), left.path(), &name);
         if let Err(error) = left.sync_names() {
             tracing::warn!(directory = %left.path().display(), %error, "a renamed stray is not synced");
         }
@@ -157,56 +180,22 @@ fn known_partitions(
     agenda: &Agenda,
 ) -> Vec<TopicPartition> {
     let mut known = Vec::with_capacity(directory.partitions().len());
+    let origin = match directory.last_stop() == LastStop::Unclean {
+        true => StrayOrigin::InterruptedDeletion,
+        false => StrayOrigin::Operator,
+    };
     let mut strays = false;
     for name in directory.partitions() {
         let topic = image.topic(name.topic.as_str());
         if topic.is_some_and(|topic| topic.partition(name.partition).is_some()) {
             known.push(name.clone());
-        } else if directory.last_stop() == LastStop::Unclean {
-            strays |= put_away_after_crash(env, directory.path(), name, image, agenda);
         } else {
-            strays |= set_stray(env, directory.path(), name);
+            let unknown = UnknownDirectory { log_dir: directory.path(), name, origin };
+            strays |= unknown.set_aside(env, image, agenda);
         }
     }
     if strays && let Err(error) = directory.sync_names() {
         tracing::warn!(directory = %directory.path().display(), %error, "renamed strays are not synced");
     }
     known
-}
-
-/// Takes a directory that is of no partition of the image out of the way; true if it was renamed. It is removed only if it names a
-/// topic whose removal the metadata log has recorded: one that the log has merely lost may be all that is left of it. Not for
-/// use after a clean stop: then somebody has put it there, to save it.
-pub(in crate::broker) fn put_away_after_crash(
-    env: &Env,
-    directory: &Path,
-    name: &TopicPartition,
-    image: &Image,
-    agenda: &Agenda,
-) -> bool {
-    let from = directory.join(name.to_string());
-    let topic = topic_id_in(env.files.as_ref(), &from).ok().flatten();
-    let is_deleted = |id| image.topic_by_id(id).is_none() && image.removed_topics.contains(&id);
-    let to = directory.join(deleted_name(name, env.random.uuid()));
-    if !topic.is_some_and(is_deleted) || env.files.rename(&from, &to).is_err() {
-        return set_stray(env, directory, name);
-    }
-    tracing::info!(partition = %name, "the deletion of its topic is finished");
-    agenda.plan(0, Job::RemoveDirectory(to));
-    true
-}
-
-/// Renames the directory of a partition that the metadata does not know, as Kafka does; true if it was renamed.
-pub(in crate::broker) fn set_stray(env: &Env, directory: &Path, name: &TopicPartition) -> bool {
-    let to = stray_name(name, env.random.uuid());
-    match env.files.rename(&directory.join(name.to_string()), &directory.join(&to)) {
-        Ok(()) => {
-            tracing::warn!(partition = %name, renamed = to, "the metadata does not know this partition, set aside");
-            true
-        }
-        Err(error) => {
-            tracing::error!(partition = %name, %error, "the metadata does not know this partition, and it cannot be set aside");
-            false
-        }
-    }
 }

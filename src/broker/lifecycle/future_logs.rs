@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::discovery::Found;
-use super::startup::OpenBroker;
+use super::{Found, OpenBroker};
 use crate::broker::background::moves::Move;
-use crate::broker::log_dir::directory::DataDirectory;
-use crate::broker::scheduler::Job;
+use crate::broker::log_dir::DataDirectory;
+use crate::broker::scheduler::{Agenda, Job};
 use crate::env::{FileSystem, is_no_room};
 use crate::log::moving::LogCopy;
 use crate::log::topic_id_in;
@@ -19,10 +18,10 @@ use crate::types::{DirectoryId, TopicPartition};
 
 /// A `-future` directory.
 #[derive(Debug)]
-pub(in crate::broker) struct FoundCopy {
-    pub(in crate::broker) name: TopicPartition,
-    pub(in crate::broker) path: PathBuf,
-    pub(in crate::broker) directory: Arc<DataDirectory>,
+pub(super) struct FoundCopy {
+    pub(super) name: TopicPartition,
+    pub(super) path: PathBuf,
+    pub(super) directory: Arc<DataDirectory>,
 }
 
 /// What becomes of a copy.
@@ -68,9 +67,10 @@ fn fate(known: Circumstances) -> Fate {
 }
 
 /// Settles all copies; the moves that go on.
-pub(in crate::broker) fn settle_copies(
+pub(super) fn settle_copies(
     args: &OpenBroker,
     image: &Image,
+    scheduler: &Agenda,
     found: &mut Found,
     copies: Vec<FoundCopy>,
     some_failed: bool,
@@ -106,7 +106,7 @@ pub(in crate::broker) fn settle_copies(
             some_failed,
         };
         match fate(known) {
-            Fate::TakesThePlace => take_the_place(args, found, &copy),
+            Fate::TakesThePlace => take_the_place(args, scheduler, found, &copy),
             Fate::GoesOn if going_on.insert(copy.name.clone()) => {
                 moves.push(Move::new(copy.name, topic.id, copy.directory, copy.path));
             }
@@ -126,7 +126,7 @@ fn is_empty(files: &dyn FileSystem, copy: &FoundCopy) -> bool {
 }
 
 /// The source is renamed first: a Kafka that finds two directories of one partition does not start.
-fn take_the_place(args: &OpenBroker, found: &mut Found, copy: &FoundCopy) {
+fn take_the_place(args: &OpenBroker, scheduler: &Agenda, found: &mut Found, copy: &FoundCopy) {
     let files = args.env.files.as_ref();
     if let Some(source) = found.get(&copy.name) {
         let gone = source.path().join(deleted_name(&copy.name, args.env.random.uuid()));
@@ -136,7 +136,7 @@ fn take_the_place(args: &OpenBroker, found: &mut Found, copy: &FoundCopy) {
             found.insert(copy.name.clone(), Arc::clone(source));
             return;
         }
-        source.plan(Job::RemoveDirectory(gone));
+        scheduler.plan(0, Job::RemoveDirectory(gone));
     }
     let place = copy.directory.path().join(copy.name.to_string());
     let renamed = files.rename(&copy.path, &place).and_then(|()| sync_or_defer(&copy.directory));

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::broker::Broker;
-use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::log_dir::DataDirectory;
 use crate::broker::registry::{ClosedPartition, OpenPartitionError};
 use crate::env::{self, Clock, Shutdown};
 
@@ -21,7 +21,7 @@ const REPORTS: usize = 10;
 
 /// The work of one directory.
 #[derive(Debug)]
-pub(in crate::broker) struct Recovering {
+pub(super) struct Recovering {
     directory: Arc<DataDirectory>,
     left: Mutex<Vec<ClosedPartition>>,
     total: usize,
@@ -34,11 +34,7 @@ pub(in crate::broker) struct Recovering {
 
 impl Recovering {
     /// Starts the threads.
-    pub(in crate::broker) fn start(
-        broker: &Broker,
-        directory: &Arc<DataDirectory>,
-        threads: usize,
-    ) {
+    pub(super) fn start(broker: &Broker, directory: &Arc<DataDirectory>, threads: usize) {
         let left = broker.partitions.unopened(directory);
         if left.is_empty() {
             return directory.mark_recovered();

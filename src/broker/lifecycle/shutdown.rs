@@ -53,32 +53,28 @@ impl Broker {
     /// Afterwards nobody changes a file but through a partition that is open, and no further one is opened.
     fn end_background(&self) {
         self.shutdown.request();
-        self.groups.close();
-        self.transactions.close();
+        self.coordinators.stop_groups();
+        self.coordinators.stop_transactions();
         // In one group, and first: the recovery or removal of a large log may take longer than the stop is given.
         self.partitions.open_partitions().iter().for_each(sync_unless_resting);
-        self.cleaner.close();
-        self.moves.close();
-        self.wait_for_housekeeping();
+        self.background.close();
         self.partitions.close();
     }
 
     fn close_partitions(&self) -> Result<(), CloseError> {
-        self.close_idle_logs();
+        self.background.close_idle_logs();
         let mut partitions = self.partitions.open_partitions();
         for partition in &partitions {
             partition.retire();
             // Closing moves the recovery point.
             partition.directory().mark_changed();
         }
-        for directory in self.partitions.directories() {
-            directory.sync_queues().close();
-        }
+        self.sync_threads.close();
         // The last are closed first, and give their descriptors to the others.
         partitions.sort_by_cached_key(|partition| !partition.lock().rests());
         let closed = close_logs(partitions, self.partitions.logs_at_a_time());
         for directory in self.partitions.directories() {
-            self.checkpoint(directory);
+            self.background.checkpoint(directory);
         }
         closed
     }

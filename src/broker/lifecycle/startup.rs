@@ -1,142 +1,98 @@
 //! Start of the broker's data.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::OpenBroker;
 use super::discovery::{FoundPartitions, start_directories};
 use super::recovery::Recovering;
-use crate::broker::admin::configs::BrokerConfigs;
-use crate::broker::background::cleaner::{Cleaner, CleaningTools};
-use crate::broker::background::moves::{Move, MoveTools, Moves};
-use crate::broker::coordinators::groups;
-use crate::broker::coordinators::producer_ids::ProducerIds;
-use crate::broker::coordinators::shards::CoordinatorParts;
-use crate::broker::coordinators::transactions;
+use crate::broker::admin::Admin;
+use crate::broker::admin::topics::CreateTopicError;
+use crate::broker::background::Background;
+use crate::broker::background::moves::Move;
+use crate::broker::context::Context;
+use crate::broker::coordinators::{Coordinators, InternalTopicCreator};
+use crate::broker::data::DataPlane;
 use crate::broker::data::fetch::sessions::FetchSessions;
 use crate::broker::dynamic_config::SettingsInForce;
-use crate::broker::registry::{FailedDirectory, NewRegistry, PartitionRegistry, Placement};
+use crate::broker::internal_topics::is_internal;
+use crate::broker::listeners::PartitionEventHandler;
+use crate::broker::registry::{NewRegistry, PartitionRegistry, Placement};
 use crate::broker::response_memory::AnswerMemory;
 use crate::broker::scheduler::Agenda;
+use crate::broker::sync::SyncThreads;
 use crate::broker::{ADMIN_TURNS, Broker};
-use crate::config::{BrokerSettings, Layers};
-use crate::coordinator::groups::{GroupSettings, Groups};
-use crate::coordinator::runtime::{Coordinator, StateMemory};
-use crate::coordinator::transactions::{TransactionSettings, Transactions};
-use crate::env::{ByteBudget, Env, Shutdown};
+use crate::coordinator::runtime::StateMemory;
 use crate::log::{LogStartCheckpoint, TailPool};
-use crate::metadata::MetadataStore;
-use crate::observe::{Health, Metrics};
-use crate::storage::{LogDirectory, OpenDirectoryError};
-
-/// What a broker is made of.
-#[derive(Debug)]
-pub struct OpenBroker {
-    /// Clock, random numbers, files.
-    pub env: Env,
-    /// The settings in force.
-    pub settings: Arc<BrokerSettings>,
-    /// The open metadata store.
-    pub metadata: Arc<MetadataStore>,
-    /// The log directories, locked and open, in the order of `log.dirs`.
-    pub directories: Vec<LogDirectory>,
-    /// Those that could not be used: their partitions are offline.
-    pub failed_directories: Vec<FailedDirectory>,
-    /// The one budget of bytes.
-    pub budget: Arc<ByteBudget>,
-    /// Counters and gauges of everything.
-    pub metrics: Arc<Metrics>,
-    /// For probes.
-    pub health: Arc<Health>,
-    /// Requested by the broker itself when no log directory is left.
-    pub shutdown: Shutdown,
-}
+use crate::metadata::Image;
+use crate::storage::OpenDirectoryError;
 
 impl Broker {
     /// Finds what lies in the log directories and starts the background work. Logs are opened on first use; after an
     /// unclean stop they are recovered in the background as well. Blocks; called inside the async runtime.
     pub fn open(mut args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
-        let agenda = Agenda::new(
-            Arc::clone(&args.env.clock),
-            args.settings.log_flush_offset_checkpoint_interval_ms,
-        );
-        args.metadata.limit_size(args.settings.memory_bytes, crate::broker::topics::is_internal);
+        args.metadata.limit_size(args.settings.memory_bytes, is_internal);
+        let scheduler = Agenda::new(Arc::clone(&args.env.clock));
         let image = args.metadata.image();
-        let FoundPartitions { placement, moves: found_moves, absent } =
-            start_directories(&mut args, &image, &agenda)?;
-        let in_force = Arc::new(SettingsInForce::new(Arc::clone(&args.settings), &image));
-        let partitions = new_registry(&args, placement, &agenda, &in_force);
-        partitions.check_at_start(&absent);
-        let coordinator_memory = StateMemory::new(Arc::clone(&args.budget));
-        let producer_ids = ProducerIds::new(Arc::clone(&args.metadata));
-        let tools =
-            CleaningTools::new(&args.env, &partitions, &agenda, &args.budget, &args.metrics);
-        let cleaner = start_cleaner(tools, &args.settings)?;
-        let moves = start_moves(&args, &partitions, &agenda);
-        let sessions = args.settings.max_incremental_fetch_session_cache_slots;
-        let broker = Arc::new_cyclic(|broker| {
-            let parts = CoordinatorParts {
-                env: args.env.clone(),
-                metadata: Arc::clone(&args.metadata),
-                partitions: Arc::clone(&partitions),
-                metrics: Arc::clone(&args.metrics),
-                memory: Arc::clone(&coordinator_memory),
-                broker: Weak::clone(broker),
-            };
-            let configs = BrokerConfigs::at(&args.settings, &image);
-            let transactional = Arc::new(TransactionSettings::of(configs.layers()));
-            let transaction_settings = Arc::clone(&transactional);
-            let ids = Arc::clone(&producer_ids);
-            Self {
-                fetch_sessions: FetchSessions::within(sessions, &args.budget),
-                groups: start_groups(parts.clone(), &args.settings),
-                transactions: transactions::start(parts, transactional, ids),
-                transaction_settings,
-                errands: transactions::Errands::default(),
-                producer_ids,
-                stalls: crate::broker::log_dir::stalls::Stalls::default(),
-                answer_memory: AnswerMemory::new(
-                    Arc::clone(&args.budget),
-                    args.settings.memory_limit_bytes,
-                ),
-                coordinator_memory,
-                cleaner,
-                moves,
-                env: args.env,
-                settings: args.settings,
-                in_force,
-                metadata: args.metadata,
-                budget: args.budget,
-                metrics: args.metrics,
-                health: args.health,
-                shutdown: args.shutdown,
-                partitions,
-                agenda,
-                last_expiry: AtomicU64::new(0),
-                is_evicting_caches: AtomicBool::new(false),
-                changes: Mutex::new(()),
-                admin_turns: Arc::new(Semaphore::new(ADMIN_TURNS)),
-                housekeeping: Mutex::new(()),
-            }
-        });
+        let FoundPartitions { placement, sync_threads, moves, absent } =
+            start_directories(&mut args, &image, &scheduler)?;
+        let sync_threads = Arc::new(sync_threads);
+        let context = new_context(args, &image, placement, scheduler, &sync_threads);
+        context.partitions.check_at_start(&absent);
+        let background = Background::new(&context, &sync_threads).map_err(|source| {
+            OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
+        })?;
+        let broker =
+            Arc::new_cyclic(|this| Self::assemble(this, context, background, sync_threads));
         broker.start_background();
-        broker.resume_moves(found_moves);
+        broker.resume_moves(moves);
         Ok(broker)
     }
 
+    fn assemble(
+        this: &Weak<Self>,
+        context: Context,
+        background: Arc<Background>,
+        sync_threads: Arc<SyncThreads>,
+    ) -> Self {
+        let coordinator_memory = StateMemory::new(Arc::clone(&context.budget));
+        let coordinators =
+            Coordinators::new(&context, &coordinator_memory, Box::new(Weak::clone(this)));
+        let session_slots = context.settings.max_incremental_fetch_session_cache_slots;
+        let fetch_sessions = FetchSessions::within(session_slots, &context.budget);
+        Self {
+            data_plane: DataPlane::new(&context, Arc::clone(&coordinators), fetch_sessions.share()),
+            answer_memory: AnswerMemory::with_clock(
+                Arc::clone(&context.budget),
+                context.settings.memory_limit_bytes,
+                Arc::clone(&context.env.clock),
+            ),
+            moves: Arc::clone(background.moves()),
+            env: context.env,
+            settings: context.settings,
+            in_force: context.dynamic_config,
+            metadata: context.metadata,
+            budget: context.budget,
+            metrics: context.metrics,
+            health: context.health,
+            partitions: context.partitions,
+            shutdown: context.shutdown,
+            changes: Mutex::new(()),
+            admin_turns: Arc::new(Semaphore::new(ADMIN_TURNS)),
+            coordinator_memory,
+            fetch_sessions,
+            coordinators,
+            background,
+            sync_threads,
+        }
+    }
+
     fn start_background(self: &Arc<Self>) {
-        // Before housekeeping removes the `-delete` directories that reveal stale entries.
-        self.partitions
-            .directories()
-            .iter()
-            .for_each(|directory| self.purge_checkpoints(directory));
-        self.watch_producer_memory();
-        self.start_housekeeping();
+        self.background.start();
         self.start_recovery();
-        self.load_shards_of::<Groups>();
-        self.load_shards_of::<Transactions>();
+        self.coordinators.load_shards();
     }
 
     fn resume_moves(&self, found: Vec<Arc<Move>>) {
@@ -163,66 +119,50 @@ impl Broker {
     }
 }
 
-fn new_registry(
-    args: &OpenBroker,
+/// Creates the partition registry, which completes the services that the components share.
+fn new_context(
+    args: OpenBroker,
+    image: &Image,
     placement: Placement,
-    agenda: &Arc<Agenda>,
-    in_force: &Arc<SettingsInForce>,
-) -> Arc<PartitionRegistry> {
-    PartitionRegistry::new(NewRegistry {
-        metadata: Arc::clone(&args.metadata),
+    scheduler: Arc<Agenda>,
+    sync_threads: &Arc<SyncThreads>,
+) -> Context {
+    let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
+    let dynamic_config = Arc::new(SettingsInForce::new(Arc::clone(&settings), image));
+    let listener = Arc::new(PartitionEventHandler {
+        scheduler: Arc::clone(&scheduler),
+        sync_threads: Arc::clone(sync_threads),
+    });
+    let partitions = PartitionRegistry::new(NewRegistry {
+        metadata: Arc::clone(&metadata),
         placement,
-        agenda: Arc::clone(agenda),
-        tail_pool: TailPool::new(Arc::clone(&args.budget)),
-        settings: Arc::clone(&args.settings),
-        in_force: Arc::clone(in_force),
-        budget: Arc::clone(&args.budget),
-        health: Arc::clone(&args.health),
-    })
+        agenda: Arc::clone(&scheduler),
+        listener,
+        tail_pool: TailPool::new(Arc::clone(&budget)),
+        settings: Arc::clone(&settings),
+        in_force: Arc::clone(&dynamic_config),
+        budget: Arc::clone(&budget),
+        health: Arc::clone(&health),
+    });
+    Context {
+        env,
+        settings,
+        dynamic_config,
+        metadata,
+        partitions,
+        scheduler,
+        budget,
+        metrics,
+        health,
+        shutdown,
+    }
 }
 
-fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coordinator<Groups>> {
-    let metadata = Arc::clone(&parts.metadata);
-    let layers = Layers::of_statics(&settings.statics);
-    let groups = groups::start(parts, Arc::new(GroupSettings::of(settings.node_id, layers)));
-    tell_of_changes(&metadata, &groups);
-    groups
-}
-
-/// Groups hear of topics and configs that change.
-fn tell_of_changes(metadata: &MetadataStore, groups: &Arc<Coordinator<Groups>>) {
-    let groups = Arc::downgrade(groups);
-    metadata.subscribe(Box::new(move |before, after| {
-        let same = Arc::ptr_eq(&before.topics, &after.topics)
-            && Arc::ptr_eq(&before.configs, &after.configs);
-        if !same && let Some(groups) = groups.upgrade() {
-            groups.image_changed();
-        }
-    }));
-}
-
-fn start_moves(
-    args: &OpenBroker,
-    partitions: &Arc<PartitionRegistry>,
-    agenda: &Arc<Agenda>,
-) -> Arc<Moves> {
-    let tools = MoveTools {
-        env: args.env.clone(),
-        registry: Arc::clone(partitions),
-        metadata: Arc::clone(&args.metadata),
-        agenda: Arc::clone(agenda),
-        metrics: Arc::clone(&args.metrics),
-        shutdown: args.shutdown.clone(),
-    };
-    Moves::new(tools, partitions.directories().len())
-}
-
-fn start_cleaner(
-    tools: CleaningTools,
-    settings: &BrokerSettings,
-) -> Result<Cleaner, OpenDirectoryError> {
-    Cleaner::start(tools).map_err(|source| {
-        let path = settings.metadata_log_dir.clone();
-        OpenDirectoryError::Io { path, source }
-    })
+/// The reference is weak because the broker owns the coordinators.
+impl InternalTopicCreator for Weak<Broker> {
+    fn create(&self, name: &'static str) -> Result<(), CreateTopicError> {
+        let closed = || CreateTopicError::Storage("the broker has shut down".to_owned());
+        let broker = self.upgrade().ok_or_else(closed)?;
+        Admin::of(&broker).create_internal_topic(name)
+    }
 }

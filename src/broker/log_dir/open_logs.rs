@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::broker::partition::Partition;
 use crate::env::{descriptor_limit, is_out_of_descriptors};
 
 /// Descriptors of a log that is being written to: its active segment.
@@ -37,6 +36,12 @@ const ATTEMPTS_MAX: usize = 3;
 pub(in crate::broker) static FILES_PER_RESPONSE_MAX: LazyLock<usize> =
     LazyLock::new(|| descriptor_limit().map_or(usize::MAX, |limit| (limit / 4).max(1)));
 
+/// A log that can be told to release its file descriptors.
+pub(in crate::broker) trait DescriptorHolder: Send + Sync {
+    /// Closes the files now, or requests the sync that must precede closing. Skips a locked log.
+    fn close_files_or_request_sync(self: Arc<Self>);
+}
+
 /// The logs that hold descriptors.
 #[derive(Debug)]
 pub(in crate::broker) struct OpenLogs {
@@ -49,7 +54,7 @@ pub(in crate::broker) struct OpenLogs {
 
 #[derive(Debug, Default)]
 struct List {
-    logs: BTreeMap<u64, (Weak<Partition>, usize)>,
+    logs: BTreeMap<u64, (Weak<dyn DescriptorHolder>, usize)>,
     last_key: u64,
 }
 
@@ -73,7 +78,7 @@ impl OpenLogs {
     pub(in crate::broker) fn add(
         &self,
         key: &ListKey,
-        partition: &Weak<Partition>,
+        log: Weak<dyn DescriptorHolder>,
         descriptors: usize,
     ) {
         let mut list = self.list.lock();
@@ -82,7 +87,7 @@ impl OpenLogs {
             key.0.store(list.last_key, Ordering::Relaxed);
         }
         let entry = list.logs.entry(key.0.load(Ordering::Relaxed));
-        let (_, held) = entry.or_insert_with(|| (Weak::clone(partition), 0));
+        let (_, held) = entry.or_insert_with(|| (log, 0));
         self.held.fetch_add(descriptors.saturating_sub(*held), Ordering::Relaxed);
         *held = descriptors.max(*held);
     }
@@ -141,13 +146,13 @@ impl OpenLogs {
         {
             from = key + 1;
             match partition {
-                Some(partition) => partition.close_files_or_queue_sync(),
+                Some(partition) => partition.close_files_or_request_sync(),
                 None => self.remove(&ListKey(AtomicU64::new(key))),
             }
         }
     }
 
-    fn first_from(&self, key: u64) -> Option<(u64, Option<Arc<Partition>>)> {
+    fn first_from(&self, key: u64) -> Option<(u64, Option<Arc<dyn DescriptorHolder>>)> {
         let list = self.list.lock();
         list.logs.range(key..).next().map(|(key, (partition, _))| (*key, partition.upgrade()))
     }

@@ -20,28 +20,50 @@ pub struct Stalls {
     suspected_until_ms: AtomicU64,
 }
 
-/// The appends of one request.
+/// Measures a stretch of work on one thread, to detect whether it blocked on I/O.
 #[derive(Debug)]
-pub struct Watch {
-    began: Duration,
-    /// Times that the thread had given up the CPU by itself; `None` where nothing is suspected.
+pub struct BlockingProbe {
+    started_at: Duration,
+    /// The thread's voluntary context switches at the start, if they were sampled.
     switches: Option<u64>,
+}
+
+impl BlockingProbe {
+    /// Starts measuring at the monotonic time `now`.
+    pub fn start(now: Duration, switches: Option<u64>) -> Self {
+        Self { started_at: now, switches }
+    }
+
+    pub fn elapsed(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.started_at)
+    }
+
+    /// Returns true if the thread has blocked since the start. If the context switches were not
+    /// sampled then, this returns false without calling `switches`.
+    pub fn has_blocked(&self, switches: impl FnOnce() -> u64) -> bool {
+        self.switches.is_some_and(|before| switches() > before)
+    }
 }
 
 impl Stalls {
     /// Appends begin at `now`, on the monotonic clock. `switches` is asked only under suspicion: it is a system call.
-    pub fn begin(&self, now: Duration, switches: impl FnOnce() -> u64) -> Watch {
+    pub fn begin(&self, now: Duration, switches: impl FnOnce() -> u64) -> BlockingProbe {
         let suspected = millis(now) < self.suspected_until_ms.load(Ordering::Relaxed);
-        Watch { began: now, switches: suspected.then(switches) }
+        BlockingProbe::start(now, suspected.then(switches))
     }
 
     /// They have ended, on the same thread: true if the disk made them wait.
-    pub fn end(&self, watch: &Watch, now: Duration, switches: impl FnOnce() -> u64) -> bool {
-        if now.saturating_sub(watch.began) <= LONG {
+    pub fn end(
+        &self,
+        probe: &BlockingProbe,
+        now: Duration,
+        switches: impl FnOnce() -> u64,
+    ) -> bool {
+        if probe.elapsed(now) <= LONG {
             return false;
         }
         self.suspected_until_ms.fetch_max(millis(now + SUSPICION), Ordering::Relaxed);
-        watch.switches.is_some_and(|before| switches() > before)
+        probe.has_blocked(switches)
     }
 }
 
@@ -57,8 +79,8 @@ mod tests {
 
     /// Appends from `began` for `took`, with so many switches before and after.
     fn appends(stalls: &Stalls, began: Duration, took: Duration, switches: (u64, u64)) -> bool {
-        let watch = stalls.begin(began, || switches.0);
-        stalls.end(&watch, began + took, || switches.1)
+        let probe = stalls.begin(began, || switches.0);
+        stalls.end(&probe, began + took, || switches.1)
     }
 
     #[test]
@@ -81,10 +103,10 @@ mod tests {
     fn quick_appends_ask_nothing_and_a_suspicion_ends() {
         let never = || unreachable!("nothing is suspected");
         let stalls = Stalls::default();
-        let watch = stalls.begin(MS, never);
-        assert!(!stalls.end(&watch, 2 * MS, never));
+        let probe = stalls.begin(MS, never);
+        assert!(!stalls.end(&probe, 2 * MS, never));
         appends(&stalls, 2 * MS, 6 * MS, (0, 0));
-        let watch = stalls.begin(600 * MS, never);
-        assert!(!stalls.end(&watch, 601 * MS, never));
+        let probe = stalls.begin(600 * MS, never);
+        assert!(!stalls.end(&probe, 601 * MS, never));
     }
 }

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
 
-use super::{Appender, Partition};
-use crate::broker::log_dir::open_logs::READER_DESCRIPTORS;
-use crate::broker::scheduler::Job;
+use super::{Appender, Partition, PartitionEvent};
+use crate::broker::log_dir::open_logs::{DescriptorHolder, READER_DESCRIPTORS};
+
 use crate::env::is_out_of_descriptors;
 
 impl Partition {
@@ -34,18 +34,18 @@ impl Partition {
     /// Has idle logs closed in the background if `error` says that no descriptor is left.
     pub(in crate::broker) fn free_descriptors_after(&self, error: &io::Error) {
         if is_out_of_descriptors(error) {
-            self.directory().plan(Job::CloseIdleLogs);
+            self.emit(PartitionEvent::OutOfDescriptors);
         }
     }
 
-    pub(super) fn hold_descriptors(&self, count: usize) {
+    pub(super) fn hold_descriptors(&self, descriptors: usize) {
         if !self.is_retired() {
-            self.directory().open_logs().add(&self.open_logs_key, &self.this, count);
+            self.emit(PartitionEvent::Active { descriptors });
         }
     }
 
     pub(super) fn release_descriptors(&self) {
-        self.directory().open_logs().remove(&self.open_logs_key);
+        self.emit(PartitionEvent::Idle);
     }
 
     /// Gives back what an idle log holds: the memory of its newest bytes, its descriptors. True if it rests now; else something
@@ -60,23 +60,6 @@ impl Partition {
         }
         let Some(mut appender) = self.verify_active_segment(appender) else { return true };
         appender.take_idle() && self.close_files(&mut appender)
-    }
-
-    /// Closes the files now, or queues the sync that has to come first. Skips a log that is locked.
-    pub(in crate::broker) fn close_files_or_queue_sync(self: &Arc<Self>) {
-        let Some(appender) = self.appender.try_lock() else { return };
-        if self.check_open().is_err() {
-            appender.log.view().close_files();
-            return self.release_descriptors();
-        }
-        if !appender.log.may_close_files() {
-            appender.log.view().close_files();
-            drop(appender);
-            return self.queue_sync();
-        }
-        if let Some(mut appender) = self.verify_active_segment(appender) {
-            self.close_files(&mut appender);
-        }
     }
 
     /// Fails the partition if its active segment was removed or truncated. Under the lock, so that
@@ -102,6 +85,24 @@ impl Partition {
             self.release_descriptors();
         }
         appender.rests
+    }
+}
+
+impl DescriptorHolder for Partition {
+    fn close_files_or_request_sync(self: Arc<Self>) {
+        let Some(appender) = self.appender.try_lock() else { return };
+        if self.check_open().is_err() {
+            appender.log.view().close_files();
+            return self.release_descriptors();
+        }
+        if !appender.log.may_close_files() {
+            appender.log.view().close_files();
+            drop(appender);
+            return self.queue_sync();
+        }
+        if let Some(mut appender) = self.verify_active_segment(appender) {
+            self.close_files(&mut appender);
+        }
     }
 }
 

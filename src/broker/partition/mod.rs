@@ -13,44 +13,40 @@
 //! goes back, and nor does the last stable offset: a transaction begins at or above the high watermark, and holds it back until
 //! its marker is below.
 
-pub(super) mod cleaning_state;
-pub(super) mod delayed_fetch;
+mod append;
+mod cleaning_state;
+mod delayed_fetch;
+mod events;
 mod failure;
-pub(super) mod fetch_watch;
+mod fetch_watch;
 mod idle;
+mod offsets;
+mod purgatory;
 mod sync;
-pub(super) mod sync_waiter;
-pub(super) mod topic;
+mod sync_waiter;
+mod topic;
 
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 
-use self::sync_waiter::SyncWait;
-use self::topic::{Slot, TopicPartitions};
-use super::admin::topics::is_internal;
-use super::background::cleaner::CleaningState;
-use super::data::fetch::{FetchInterests, Gain};
-use super::log_dir::directory::DataDirectory;
-use super::log_dir::open_logs::{ListKey, WRITER_DESCRIPTORS};
-use super::sync::SyncLane;
-use crate::config::{Durability, TimestampType};
-use crate::log::batch::BatchHeader;
-use crate::log::{
-    AppendError, Appended, CheckedBatch, Isolation, JoinGuard, Log, LogView, Origin, StaleEpoch,
-    SyncWork, build_marker,
-};
-use crate::types::{
-    LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, ProducerIdAndEpoch, Timestamp,
-    TopicPartition, TransactionVersion,
-};
-
-/// Larger batches are appended on the blocking pool: writing them takes a good part of a millisecond even when all goes well.
-const INLINE_BYTES_MAX: usize = 256 << 10;
+pub use self::append::{PartitionAppendError, SyncNeed};
+use self::cleaning_state::CleaningState;
+pub(super) use self::delayed_fetch::FetchWait;
+pub(super) use self::events::{PartitionEvent, PartitionListener};
+pub(super) use self::fetch_watch::{Changes, Watch, Watcher};
+pub use self::offsets::Ends;
+pub(super) use self::purgatory::FetchInterests;
+pub(super) use self::sync::{SyncLane, TakenSync};
+pub(super) use self::sync_waiter::SyncWait;
+pub(super) use self::topic::{Slot, SlotState, TopicPartitions, TopicPolicy};
+use crate::broker::internal_topics::is_internal;
+use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::open_logs::ListKey;
+use crate::log::{Log, LogView};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
 /// One open partition.
 #[derive(Debug)]
@@ -102,71 +98,6 @@ pub struct Appender {
     rests: bool,
     /// Retention has more to delete after the next sync.
     retention_waits: bool,
-}
-
-/// Why a checked batch was not appended.
-#[derive(Debug, thiserror::Error)]
-pub enum PartitionAppendError {
-    /// The topic was deleted meanwhile.
-    #[error("the topic was deleted")]
-    Retired,
-    /// The log directory is offline, or the partition's own files cannot be used.
-    #[error("the log directory is offline")]
-    Offline,
-    /// The log refused.
-    #[error(transparent)]
-    Log(#[from] AppendError),
-}
-
-/// The ends of a partition at one moment.
-#[derive(Clone, Debug)]
-pub struct Ends {
-    /// The view that they belong to.
-    pub view: Arc<LogView>,
-    /// Exclusive end of what read_uncommitted consumers see; never above the view's end.
-    pub high_watermark: Offset,
-    /// Exclusive end of what read_committed consumers see.
-    pub last_stable_offset: Offset,
-}
-
-impl Ends {
-    /// The end that a consumer of this isolation may read to.
-    pub fn visible(&self, isolation: Isolation) -> Offset {
-        match isolation {
-            Isolation::ReadUncommitted => self.high_watermark,
-            Isolation::ReadCommitted => self.last_stable_offset,
-        }
-    }
-}
-
-/// How far consumers may see from now on.
-#[derive(Clone, Copy, Debug)]
-struct Visible {
-    high_watermark: Offset,
-    last_stable_offset: Offset,
-}
-
-/// Sync work that the directory's sync thread has taken from a partition.
-#[derive(Debug)]
-pub struct TakenSync {
-    /// What to sync.
-    pub work: SyncWork,
-    /// Whose disk it is for.
-    pub directory: Arc<DataDirectory>,
-    appended_bytes: u64,
-}
-
-/// What an append calls for besides the reply, in rising order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SyncNeed {
-    /// Nothing: the mode leaves it to the system, or everything is on disk.
-    None,
-    /// The sync thread shall take the partition next; no reply waits.
-    Background,
-    /// As `Background`, and an acks=all reply waits (`fsync`).
-    AcksAll,
-    /// As `Background`, and every reply waits (`flush.messages` reached: Kafka syncs before it answers).
-    EveryReply,
 }
 
 impl Partition {
@@ -242,11 +173,6 @@ impl Partition {
         &self.slot
     }
 
-    /// Appends go by way of the blocking pool until the next one has been made: the appender is about to be locked for longer.
-    pub fn unprepare(&self) {
-        self.prepared_epoch.store(i32::MIN, Ordering::Release);
-    }
-
     /// Its log lies in another directory, and all of it is on disk there. Called with the lock held.
     pub fn moved(self: &Arc<Self>, appender: &mut Appender, to: &Arc<DataDirectory>) {
         self.directory().mark_changed();
@@ -274,39 +200,6 @@ impl Partition {
         }
     }
 
-    /// True if an append may happen on an async thread: what must be synced before the first one of the epoch has been.
-    pub fn is_prepared(&self) -> bool {
-        self.prepared_epoch.load(Ordering::Acquire) == self.leader_epoch.load(Ordering::Acquire)
-    }
-
-    /// True if an append of so many bytes is over in microseconds, and may happen on an async thread: the epoch is prepared, the
-    /// bytes are few, the disk was not seen to stall just now.
-    pub fn takes_inline(&self, bytes: usize, now: Duration) -> bool {
-        self.is_prepared() && bytes <= INLINE_BYTES_MAX && !self.directory().is_stalled(now)
-    }
-
-    /// Exclusive end of what read_uncommitted consumers see.
-    pub fn high_watermark(&self) -> Offset {
-        Offset::new(self.high_watermark.load(Ordering::Acquire))
-    }
-
-    /// Everything below it is known to be on disk.
-    pub fn synced_end(&self) -> Offset {
-        Offset::new(self.synced_end.load(Ordering::Acquire))
-    }
-
-    /// The newest view and the ends in it. Lock-free.
-    pub fn ends(&self) -> Ends {
-        // The order opposite to that of publishing: neither end is beyond what the next one covers.
-        let last_stable_offset = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
-        let high_watermark = self.high_watermark();
-        let view = self.view.load_full();
-        debug_assert!(last_stable_offset <= high_watermark && high_watermark <= view.log_end);
-        // The log start may have been raised since they were loaded, and they with it.
-        let high_watermark = high_watermark.max(view.log_start);
-        Ends { high_watermark, last_stable_offset: last_stable_offset.max(view.log_start), view }
-    }
-
     /// True once its topic was deleted or the broker closed it.
     pub fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
@@ -327,269 +220,31 @@ impl Partition {
         self.appender.lock()
     }
 
-    /// Has on disk what must be there before an append, which does the same where nobody has before. Blocks; what fails is told
-    /// by the append.
-    pub fn prepare(&self) {
-        let mut appender = self.appender.lock();
-        let epoch = self.leader_epoch();
-        if self.check_open().is_ok() && appender.log.prepare(epoch).is_ok() {
-            self.prepared_epoch.store(epoch.get(), Ordering::Release);
-        }
-    }
-
-    /// Appends a checked batch, publishes it and wakes whom it satisfies. Never waits for a sync: the second value says
-    /// whether the caller must.
-    pub fn append(
-        self: &Arc<Self>,
-        batch: &CheckedBatch<'_>,
-        now: Timestamp,
-    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
-        let durability = self.topic.policy().settings.durability;
-        let mut appender = self.appender.lock();
-        self.check_open()?;
-        if self.sync_is_stalled() {
-            let cause = io::Error::other("its last sync found no descriptor or disk space");
-            return Err(AppendError::NoRoom(cause).into());
-        }
-        let epoch = self.leader_epoch();
-        let active_base = appender.log.active_base();
-        let appended = match appender.log.append(batch, epoch, now) {
-            Ok(appended) => appended,
-            Err(error) => return Err(self.append_failed(appender, error)),
-        };
-        self.prepared_epoch.store(epoch.get(), Ordering::Release);
-        self.directory().appended();
-        if appended.duplicate {
-            return Ok((appended, self.need_for_duplicate(durability, &appended)));
-        }
-        let first_unsynced = appender.appended_bytes == appender.sync_taken_bytes;
-        appender.appended_bytes += batch.bytes.len() as u64;
-        if std::mem::take(&mut appender.rests) {
-            self.hold_descriptors(WRITER_DESCRIPTORS);
-        }
-        self.publish(&appender);
-        if durability != Durability::Fsync {
-            let visible = self.visible_at(&mut appender, appended.end_offset);
-            self.advance(visible, appender.appended_bytes);
-        }
-        let unsynced_bytes = appender.appended_bytes - appender.sync_taken_bytes;
-        let rolled = appender.log.active_base() != active_base;
-        drop(appender);
-        let mut need =
-            self.need_after_append(durability, &appended, unsynced_bytes, first_unsynced);
-        if rolled {
-            self.consider_cleaning();
-            // As in Kafka. Until then the sealed segment keeps its files open, and a recovery would scan it.
-            need = need.max(SyncNeed::Background);
-        }
-        Ok((appended, need))
-    }
-
-    /// A producer wants to write here in a transaction, beginning with this sequence number: what its first batch must show
-    /// once the coordinator has agreed; `None` if its transaction is open here, and if nothing is appended at all, which the
-    /// append tells.
-    pub fn begin_join(
-        &self,
-        producer: ProducerIdAndEpoch,
-        sequence: i32,
-        version: TransactionVersion,
-        now: Timestamp,
-    ) -> Result<Option<JoinGuard>, StaleEpoch> {
-        if self.check_open().is_err() {
-            return Ok(None);
-        }
-        self.appender.lock().log.begin_join(producer, sequence, version, now)
-    }
-
-    /// The coordinator does not let the producer in that was given this guard.
-    pub fn give_up_join(&self, producer: ProducerId, guard: JoinGuard) {
-        self.appender.lock().log.give_up_join(producer, guard);
-    }
-
-    /// Ends a producer's transaction here: appends the control batch (Kafka's `Partition.appendRecordsToLeader` of
-    /// `WriteTxnMarkers`). Never waits for a sync.
-    pub fn end_transaction(
-        self: &Arc<Self>,
-        marker: &Marker,
-        now: Timestamp,
-    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
-        let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
-        self.append_own(bytes, Origin::Marker(marker.version), now)
-    }
-
-    /// Appends a batch that this broker has just built, with the type of time that the topic has. Never waits for a sync.
-    pub fn append_own(
-        self: &Arc<Self>,
-        bytes: Vec<u8>,
-        origin: Origin,
-        now: Timestamp,
-    ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
-        let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
-        let batch = CheckedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
-        match self.topic().policy().rules.timestamp_type {
-            TimestampType::CreateTime => self.append(&batch, now),
-            TimestampType::LogAppendTime => self.append(&batch.stamped(now), now),
-        }
-    }
-
-    /// The log start was raised: shows it, and that the transactions below hold back no further than it.
-    pub fn log_start_raised(self: &Arc<Self>, appender: &mut Appender) {
-        self.publish(appender);
-        let visible = self.visible_at(appender, self.high_watermark());
-        self.advance(visible, self.visible_bytes.load(Ordering::Acquire));
-    }
-
-    /// Makes the log's newest view the one that readers take. Called with the lock held.
-    pub fn publish(&self, appender: &Appender) {
-        self.view.store(Arc::clone(appender.log.view()));
-    }
-
-    /// Retention has more to delete once everything is synced: it comes back then. Called with the lock held.
-    pub fn retain_after_sync(self: &Arc<Self>, appender: &mut Appender) {
-        appender.retention_waits = true;
-        self.queue_sync();
-    }
-
-    /// Lists the partition for the next sync; a no-op while it is listed already.
-    pub fn queue_sync(self: &Arc<Self>) {
-        if !self.queued.swap(true, Ordering::AcqRel) {
-            self.directory().sync_queues().push(self.sync_lane, Arc::clone(self));
-        }
-    }
-
     /// What the cleaner knows of it.
     pub fn cleaning(&self) -> &CleaningState {
         &self.cleaning
     }
 
-    /// Something may have become dirty: plans a look of the cleaner, unless one is planned or the topic is not compacted.
+    /// Asks the cleaner to check this log, if the topic is compacted.
     pub fn consider_cleaning(self: &Arc<Self>) {
-        if self.topic.policy().settings.cleanup_policy.compact && self.cleaning.plan() {
-            self.directory().plan_cleaning(self);
-        }
+        self.emit(PartitionEvent::CleaningCheckRequested);
     }
 
-    /// Holds `wait` up until everything below `end` is synced or the directory is offline.
-    pub fn hold_until_synced(&self, end: Offset, wait: &Arc<SyncWait>) {
-        if self.synced_end() >= end {
-            return;
-        }
-        let mut waits = self.sync_waits.lock();
-        // The sync thread stores the new end, then takes this lock: an end that is not there yet will find the wait.
-        if self.synced_end() < end && !self.is_offline() && !self.is_retired() {
-            wait.add();
-            waits.push((end, Arc::clone(wait)));
-        }
+    /// Returns a weak reference to this partition, for work that is scheduled for later.
+    pub(super) fn downgrade(&self) -> Weak<Self> {
+        Weak::clone(&self.this)
     }
 
-    /// Holds `wait` up until consumers see everything that was appended so far; the sync it needs is queued.
-    pub fn hold_until_visible(self: &Arc<Self>, wait: &Arc<SyncWait>) {
-        let end = self.view.load().log_end;
-        if self.high_watermark() < end {
-            self.queue_sync();
-            self.hold_until_synced(end, wait);
-        }
+    pub(super) fn to_arc(&self) -> Arc<Self> {
+        self.this.upgrade().expect("a partition is only borrowed through an Arc")
     }
 
-    /// A duplicate is answered as the original was, so its answer waits for the original's sync.
-    fn need_for_duplicate(&self, durability: Durability, appended: &Appended) -> SyncNeed {
-        let durable = self.synced_end() >= appended.end_offset;
-        if durability == Durability::Fsync && !durable { SyncNeed::AcksAll } else { SyncNeed::None }
+    /// Returns the partition's key in the list of logs with open files.
+    pub(super) fn open_logs_key(&self) -> &ListKey {
+        &self.open_logs_key
     }
 
-    fn need_after_append(
-        self: &Arc<Self>,
-        durability: Durability,
-        appended: &Appended,
-        unsynced_bytes: u64,
-        first_unsynced: bool,
-    ) -> SyncNeed {
-        let settings = &self.topic.policy().settings;
-        let unsynced_records = appended.end_offset.get() - self.synced_end().get();
-        if unsynced_records >= settings.flush_messages {
-            return SyncNeed::EveryReply;
-        }
-        match durability {
-            Durability::Fsync => return SyncNeed::AcksAll,
-            Durability::Interval { bytes, .. } if unsynced_bytes >= bytes => {
-                return SyncNeed::Background;
-            }
-            Durability::Interval { .. } | Durability::Os => {}
-        }
-        if first_unsynced {
-            self.directory().schedule_sync(self, settings);
-        }
-        SyncNeed::None
-    }
-
-    fn raise_synced_end(self: &Arc<Self>, end: Offset, visible: Visible, appended_bytes: u64) {
-        let before = self.synced_end.fetch_max(end.get(), Ordering::AcqRel);
-        self.advance(visible, appended_bytes);
-        self.settle_waits(|waited| waited <= end);
-        if before < end.get() && self.cleaning.take_waits_for_settled() {
-            self.consider_cleaning();
-        }
-    }
-
-    /// What consumers see once the high watermark has reached `end`. Every offset that is published
-    /// comes from here, so this is where the partition's invariants are asserted.
-    fn visible_at(&self, appender: &mut Appender, end: Offset) -> Visible {
-        let stable_before = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
-        let high_watermark = self.high_watermark().max(end);
-        let unstable = appender.log.first_unstable(high_watermark);
-        let last_stable_offset = unstable.map_or(high_watermark, |at| at.min(high_watermark));
-        let (view, recovery_point) = (appender.log.view(), appender.log.recovery_point());
-        // `advance` and `raise_synced_end` only raise; the log must not fall behind them either.
-        let visible = [view.log_start.max(stable_before), last_stable_offset, high_watermark];
-        assert!(
-            visible.is_sorted() && high_watermark <= view.log_end,
-            "{}: log start {}, last stable offset {stable_before} -> {last_stable_offset}, high \
-             watermark {high_watermark} and log end {} are out of order",
-            self.name(),
-            view.log_start,
-            view.log_end,
-        );
-        assert!(
-            self.synced_end() <= recovery_point && recovery_point <= view.log_end,
-            "{}: synced end {}, recovery point {recovery_point} and log end {} are out of order",
-            self.name(),
-            self.synced_end(),
-            view.log_end,
-        );
-        Visible { high_watermark, last_stable_offset }
-    }
-
-    /// Raises the ends that consumers see and tells waiting fetches what they gained.
-    fn advance(self: &Arc<Self>, to: Visible, appended_bytes: u64) {
-        let watermark = to.high_watermark.get();
-        let watermark_before = self.high_watermark.fetch_max(watermark, Ordering::AcqRel);
-        let stable = to.last_stable_offset.get();
-        let stable_before = self.last_stable_offset.fetch_max(stable, Ordering::AcqRel);
-        let directory = self.directory();
-        directory.mark_changed();
-        directory.mark_awake();
-        let before = self.visible_bytes.fetch_max(appended_bytes, Ordering::AcqRel);
-        let gained = usize::try_from(appended_bytes.saturating_sub(before)).unwrap_or(usize::MAX);
-        let has_moved = stable > stable_before;
-        if has_moved && self.cleaning.take_waits_for_settled() {
-            self.consider_cleaning();
-        }
-        let gain = match has_moved {
-            false => Gain::Uncommitted,
-            true if stable_before < watermark_before => Gain::Released,
-            true => Gain::All,
-        };
-        self.fetch_interests().gained(gained, gain);
-    }
-
-    fn settle_waits(&self, settled: impl Fn(Offset) -> bool) {
-        let mut waits = self.sync_waits.lock();
-        waits.retain(|(end, wait)| {
-            let settle = settled(*end);
-            if settle {
-                wait.settle();
-            }
-            !settle
-        });
+    fn emit(&self, event: PartitionEvent) {
+        self.topic.listener.on_event(self, event);
     }
 }

@@ -4,17 +4,75 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Partition, TakenSync};
-use crate::broker::scheduler::Job;
-use crate::broker::sync::SyncLane;
+use super::{Appender, Partition, PartitionEvent, SyncWait};
+use crate::broker::log_dir::DataDirectory;
 use crate::env::is_no_room;
-use crate::types::DirectoryId;
+use crate::log::SyncWork;
+use crate::types::{DirectoryId, Offset};
 
 /// Retries of one sync, about half a second, after which producers no longer wait for it and new
 /// appends are refused. The sync itself is retried until it succeeds.
 const RETRIES_UNTIL_STALLED: u32 = 50;
 
+/// Whose appends a sync is for. Commits of many groups dirty dozens of files at once; producers must not wait for all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncLane {
+    /// Topics of clients.
+    Clients,
+    /// Internal topics.
+    Coordinators,
+}
+
+/// Sync work that the directory's sync thread has taken from a partition.
+#[derive(Debug)]
+pub struct TakenSync {
+    /// What to sync.
+    pub work: SyncWork,
+    /// Whose disk it is for.
+    pub directory: Arc<DataDirectory>,
+    appended_bytes: u64,
+}
+
 impl Partition {
+    /// Requests a sync. Does nothing if one has been requested and not yet started.
+    pub fn queue_sync(self: &Arc<Self>) {
+        if !self.queued.swap(true, Ordering::AcqRel) {
+            self.emit(PartitionEvent::SyncRequested);
+        }
+    }
+
+    /// Retention has more to delete once everything is synced: it comes back then. Called with the lock held.
+    pub fn retain_after_sync(self: &Arc<Self>, appender: &mut Appender) {
+        appender.retention_waits = true;
+        self.queue_sync();
+    }
+
+    /// Holds `wait` up until everything below `end` is synced or the directory is offline.
+    pub fn hold_until_synced(&self, end: Offset, wait: &Arc<SyncWait>) {
+        if self.synced_end() >= end {
+            return;
+        }
+        let mut waits = self.sync_waits.lock();
+        // The sync thread stores the new end, then takes this lock: an end that is not there yet will find the wait.
+        if self.synced_end() < end && !self.is_offline() && !self.is_retired() {
+            wait.add();
+            waits.push((end, Arc::clone(wait)));
+        }
+    }
+
+    /// Holds `wait` up until consumers see everything that was appended so far; the sync it needs is queued.
+    pub fn hold_until_visible(self: &Arc<Self>, wait: &Arc<SyncWait>) {
+        let end = self.view.load().log_end;
+        if self.high_watermark() < end {
+            self.queue_sync();
+            self.hold_until_synced(end, wait);
+        }
+    }
+
+    pub(in crate::broker) fn sync_lane(&self) -> SyncLane {
+        self.sync_lane
+    }
+
     /// Takes what must be synced; `None` if the disk has everything. For the sync thread of the
     /// directory `of`; a partition that has left it is listed with the other one.
     pub fn take_sync(self: &Arc<Self>, of: DirectoryId) -> Option<TakenSync> {
@@ -58,7 +116,7 @@ impl Partition {
         appender.log.synced(&taken.work);
         let visible = self.visible_at(&mut appender, end);
         if std::mem::take(&mut appender.retention_waits) {
-            self.directory().plan(Job::RetentionOf(Arc::downgrade(self)));
+            self.emit(PartitionEvent::RetentionUnblocked);
         }
         drop(appender);
         self.raise_synced_end(end, visible, taken.appended_bytes);
@@ -85,6 +143,17 @@ impl Partition {
     /// True while a sync keeps being deferred.
     pub(super) fn sync_is_stalled(&self) -> bool {
         self.sync_retries.load(Ordering::Relaxed) >= RETRIES_UNTIL_STALLED
+    }
+
+    pub(super) fn settle_waits(&self, settled: impl Fn(Offset) -> bool) {
+        let mut waits = self.sync_waits.lock();
+        waits.retain(|(end, wait)| {
+            let settle = settled(*end);
+            if settle {
+                wait.settle();
+            }
+            !settle
+        });
     }
 
     fn count_sync_retry(&self) {

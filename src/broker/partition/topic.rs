@@ -11,8 +11,9 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::{Mutex, RwLock};
 
 use super::Partition;
-use crate::broker::data::fetch::FetchInterests;
-use crate::broker::log_dir::directory::DataDirectory;
+use super::events::PartitionListener;
+use super::purgatory::FetchInterests;
+use crate::broker::log_dir::DataDirectory;
 use crate::config::{TopicSettings, Validation};
 use crate::env::ByteBudget;
 use crate::log::BatchRules;
@@ -27,6 +28,8 @@ pub struct TopicPartitions {
     pub name: TopicName,
     policy: ArcSwap<TopicPolicy>,
     slots: RwLock<Vec<Arc<Slot>>>,
+    /// Receives the events of the open partitions.
+    pub(super) listener: Arc<dyn PartitionListener>,
 }
 
 /// What the topic's settings mean for appends.
@@ -79,9 +82,14 @@ pub struct SlotState {
 
 impl TopicPartitions {
     /// A topic without open partitions.
-    pub fn new(id: TopicId, name: TopicName, policy: TopicPolicy) -> Arc<Self> {
+    pub(in crate::broker) fn new(
+        id: TopicId,
+        name: TopicName,
+        policy: TopicPolicy,
+        listener: Arc<dyn PartitionListener>,
+    ) -> Arc<Self> {
         let slots = RwLock::default();
-        Arc::new(Self { id, name, policy: ArcSwap::from_pointee(policy), slots })
+        Arc::new(Self { id, name, policy: ArcSwap::from_pointee(policy), slots, listener })
     }
 
     /// The settings in force. The guard is for short use, not for keeping.

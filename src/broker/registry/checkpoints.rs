@@ -6,20 +6,11 @@ use std::io;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
 use crate::broker::partition::Partition;
 use crate::log::LogStartCheckpoint;
 use crate::storage::{Checkpoint, OffsetCheckpoint};
 use crate::types::{Offset, TopicPartition};
-
-/// All of a directory. The cleaner and the mover write theirs as well. Recovery points come last, so that syncs under way reach
-/// the interim snapshots meanwhile.
-pub(in crate::broker) const CHECKPOINTS: [Checkpoint; 4] = [
-    Checkpoint::LogStart,
-    Checkpoint::HighWatermark,
-    Checkpoint::Cleaner,
-    Checkpoint::RecoveryPoint,
-];
 
 impl PartitionRegistry {
     /// Writes a checkpoint of `directory` as it should be now. Blocks.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Lookup, PartitionRegistry};
-use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::log_dir::DataDirectory;
 use crate::broker::scheduler::Job;
 use crate::env::{FileSystem, write_atomically};
 use crate::log::format::partition_metadata;

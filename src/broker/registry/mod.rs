@@ -3,7 +3,7 @@
 //! The image says what exists; the registry holds what has been touched in this life. Creating a topic therefore needs nothing
 //! here, deleting one closes its logs and sets their directories aside.
 
-pub(super) mod checkpoints;
+mod checkpoints;
 mod closed_cleaning;
 mod closed_retention;
 mod missing;
@@ -12,9 +12,10 @@ mod open;
 mod orphaned_transactions;
 mod parallel;
 mod placement;
-pub(super) mod recovery_progress;
+mod recovery_progress;
 mod remove;
 mod stored;
+pub(super) mod stray;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -26,14 +27,14 @@ pub use self::no_log::Readable;
 pub use self::open::OpenPartitionError;
 use self::open::Refusal;
 use self::orphaned_transactions::OrphanedTransactions;
-pub use self::placement::{FailedDirectory, Placement};
+pub use self::placement::Placement;
 pub(super) use self::remove::remove_deleted_directory;
 pub(crate) use self::stored::StoredLog;
 use super::dynamic_config::SettingsInForce;
-use super::log_dir::directory::DataDirectory;
-use super::partition::Partition;
-use super::partition::topic::{Slot, TopicPartitions, TopicPolicy};
+use super::log_dir::DataDirectory;
+use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Agenda;
+use crate::broker::partition::PartitionListener;
 use crate::config::{BrokerSettings, CleanerSettings, TopicSettings};
 use crate::env::ByteBudget;
 use crate::log::TailPool;
@@ -48,6 +49,7 @@ pub struct PartitionRegistry {
     metadata: Arc<MetadataStore>,
     placement: Placement,
     agenda: Arc<Agenda>,
+    listener: Arc<dyn PartitionListener>,
     tail_pool: Arc<TailPool>,
     settings: Arc<BrokerSettings>,
     in_force: Arc<SettingsInForce>,
@@ -71,6 +73,8 @@ pub struct NewRegistry {
     pub placement: Placement,
     /// Where later removals are planned.
     pub agenda: Arc<Agenda>,
+    /// Receives the events of all partitions.
+    pub(super) listener: Arc<dyn PartitionListener>,
     /// Memory for the newest bytes of all logs.
     pub tail_pool: Arc<TailPool>,
     /// What the broker was started with.
@@ -120,6 +124,7 @@ impl PartitionRegistry {
             metadata: args.metadata,
             placement: args.placement,
             agenda: args.agenda,
+            listener: args.listener,
             tail_pool: args.tail_pool,
             settings: args.settings,
             in_force: args.in_force,
@@ -172,6 +177,19 @@ impl PartitionRegistry {
     pub fn find(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {
         let is_led = topic.partition(index).is_some_and(|it| it.leader == self.settings.node_id);
         self.lookup(topic, index, (!is_led).then_some(Refusal::NotLeader))
+    }
+
+    /// Looks up a partition by topic name in the current metadata image.
+    pub(super) fn find_by_name(self: &Arc<Self>, topic: &str, index: PartitionIndex) -> Lookup {
+        self.metadata.image().topic(topic).map_or(Lookup::Unknown, |topic| self.find(topic, index))
+    }
+
+    /// Looks up a partition by topic id in the current metadata image.
+    pub(super) fn find_by_id(self: &Arc<Self>, topic: TopicId, index: PartitionIndex) -> Lookup {
+        self.metadata
+            .image()
+            .topic_by_id(topic)
+            .map_or(Lookup::Unknown, |topic| self.find(topic, index))
     }
 
     /// As [`Self::find`] whoever leads the partition, for recovery and retention.
@@ -324,7 +342,12 @@ impl PartitionRegistry {
                 self.settings.validation,
                 &self.budget,
             );
-            let made = TopicPartitions::new(topic.id, topic.name.clone(), policy);
+            let made = TopicPartitions::new(
+                topic.id,
+                topic.name.clone(),
+                policy,
+                Arc::clone(&self.listener),
+            );
             self.grow(&made, topic);
             made
         });

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::ClosedPartition;
-use crate::broker::data::fetch::FetchInterests;
-use crate::broker::partition::Partition;
+use crate::broker::partition::{FetchInterests, Partition};
 use crate::types::{LeaderEpoch, TopicId};
 
 /// What there is to read of a partition that was not open when it was looked up.

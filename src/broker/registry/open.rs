@@ -7,10 +7,9 @@ use std::sync::atomic::Ordering;
 
 use super::ClosedPartition;
 use super::recovery_progress::LogRecovery;
-use crate::broker::lifecycle::discovery::{put_away_after_crash, set_stray};
-use crate::broker::log_dir::directory::DataDirectory;
-use crate::broker::partition::Partition;
-use crate::broker::partition::topic::SlotState;
+use super::stray::{StrayOrigin, UnknownDirectory};
+use crate::broker::log_dir::DataDirectory;
+use crate::broker::partition::{Partition, SlotState};
 use crate::broker::scheduler::Job;
 use crate::env::{is_no_room, is_of_a_name, is_out_of_descriptors};
 use crate::log::{Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
@@ -215,12 +214,13 @@ impl ClosedPartition {
         let name = self.name();
         self.registry.directories().iter().for_each(|directory| directory.discard_entries(&name));
         place.record_deleted(predecessor, std::slice::from_ref(&name));
-        let (env, path, image) = (place.env(), place.path(), self.registry.metadata.image());
-        // Otherwise it was there after a clean stop, so an operator has put it there.
-        let is_renamed = match place.needs_recovery() || state.is_being_created {
-            true => put_away_after_crash(env, path, &name, &image, &self.registry.agenda),
-            false => set_stray(env, path, &name),
+        let origin = match place.needs_recovery() || state.is_being_created {
+            true => StrayOrigin::InterruptedDeletion,
+            false => StrayOrigin::Operator,
         };
+        let unknown = UnknownDirectory { log_dir: place.path(), name: &name, origin };
+        let is_renamed =
+            unknown.set_aside(place.env(), &self.registry.metadata.image(), &self.registry.agenda);
         if is_renamed {
             self.registry.placement.forget(&name);
         }

@@ -29,9 +29,7 @@ impl PartitionRegistry {
     /// Opens those that lie on disk unopened, if they are several. What fails is told by whoever opens it next.
     pub async fn open_together(&self, lookups: impl Iterator<Item = &Lookup>) {
         let on_disk: Vec<_> = lookups.filter(|lookup| lookup.is_on_disk()).cloned().collect();
-        if on_disk.len() > 1 {
-            self.with_each(on_disk, |_| ()).await;
-        }
+        self.with_each(on_disk, |_| ()).await;
     }
 
     /// Opens or makes logs, and prepares them for appends. What fails is told by the append.
@@ -39,7 +37,12 @@ impl PartitionRegistry {
         self.with_each(lookups, Partition::prepare).await;
     }
 
+    /// Opens the logs on the blocking pool and runs `then` on each. A single log is left to the caller,
+    /// which opens it on first use without an extra thread switch.
     async fn with_each(&self, lookups: Vec<Lookup>, then: fn(&Partition)) {
+        if lookups.len() < 2 {
+            return;
+        }
         let share = lookups.len().div_ceil(self.logs_at_a_time()).max(1);
         let open = |some: &[Lookup]| {
             let some = some.to_vec();

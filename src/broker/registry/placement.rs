@@ -5,40 +5,21 @@
 //! elsewhere: its records may come back.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use dashmap::DashMap;
 
 use super::OpenPartitionError;
-use crate::broker::log_dir::directory::DataDirectory;
-use crate::storage::OpenDirectoryError;
+use crate::broker::log_dir::{DataDirectory, FailedDirectory};
 use crate::types::{DirectoryId, PartitionIndex, TopicName, TopicPartition};
-
-/// A log directory that could not be used at the start.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailedDirectory {
-    /// Which.
-    pub path: PathBuf,
-    /// What the system said.
-    pub reason: String,
-}
-
-impl FailedDirectory {
-    /// Says so in the log.
-    pub fn of(path: PathBuf, error: &OpenDirectoryError) -> Self {
-        let reason = error.to_string();
-        tracing::error!(directory = %path.display(), reason, "the log directory cannot be used, its partitions are offline");
-        Self { path, reason }
-    }
-}
 
 /// The log directories and what was found in them.
 #[derive(Debug)]
 pub struct Placement {
     directories: Vec<Arc<DataDirectory>>,
     failed: Vec<FailedDirectory>,
-    found: Mutex<HashMap<TopicPartition, Arc<DataDirectory>>>,
+    /// No operation needs a consistent view of several partitions. Guards never leave this type.
+    found: DashMap<TopicPartition, Arc<DataDirectory>>,
 }
 
 impl Placement {
@@ -48,7 +29,7 @@ impl Placement {
         failed: Vec<FailedDirectory>,
         found: HashMap<TopicPartition, Arc<DataDirectory>>,
     ) -> Self {
-        Self { directories, failed, found: Mutex::new(found) }
+        Self { directories, failed, found: found.into_iter().collect() }
     }
 
     /// All directories that were usable at the start.
@@ -74,7 +55,7 @@ impl Placement {
         partition: PartitionIndex,
     ) -> Option<Arc<DataDirectory>> {
         let name = TopicPartition { topic: topic.clone(), partition };
-        self.found.lock().get(&name).cloned()
+        self.found.get(&name).map(|entry| Arc::clone(entry.value()))
     }
 
     /// True if a partition that the metadata puts into `assigned` can be served; `None` is one that has no place yet.
@@ -99,9 +80,8 @@ impl Placement {
 
     /// The one that works and holds the fewest partitions (Kafka's `LogManager.nextLogDirs`).
     fn fewest(&self) -> Option<Arc<DataDirectory>> {
-        let found = self.found.lock();
         let held = |directory: &Arc<DataDirectory>| {
-            found.values().filter(|place| Arc::ptr_eq(place, directory)).count()
+            self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory)).count()
         };
         let online = self.directories.iter().filter(|directory| !directory.is_offline());
         online.min_by_key(|directory| held(directory)).cloned()
@@ -109,17 +89,16 @@ impl Placement {
 
     /// A partition has a directory in another place now.
     pub fn moved(&self, partition: &TopicPartition, to: &Arc<DataDirectory>) {
-        self.found.lock().insert(partition.clone(), Arc::clone(to));
+        self.found.insert(partition.clone(), Arc::clone(to));
     }
 
     /// A partition's directory is gone or renamed: a partition of the same name made later starts anew.
     pub fn forget(&self, partition: &TopicPartition) {
-        self.found.lock().remove(partition);
+        self.found.remove(partition);
     }
 
     /// Partitions found at the start and not forgotten since.
     pub fn all_found(&self) -> Vec<(TopicPartition, Arc<DataDirectory>)> {
-        let found = self.found.lock();
-        found.iter().map(|(name, place)| (name.clone(), Arc::clone(place))).collect()
+        self.found.iter().map(|entry| (entry.key().clone(), Arc::clone(entry.value()))).collect()
     }
 }

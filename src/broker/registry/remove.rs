@@ -8,14 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use crate::broker::admin::topics::is_internal;
-use crate::broker::log_dir::directory::DataDirectory;
-use crate::broker::partition::Partition;
-use crate::broker::partition::topic::{Slot, TopicPartitions};
-use crate::broker::scheduler::Job;
+use super::stray::rename_for_deletion;
+use crate::broker::internal_topics::is_internal;
+use crate::broker::log_dir::DataDirectory;
+use crate::broker::partition::{Partition, Slot, TopicPartitions};
 use crate::env::{FileSystem, is_no_room};
 use crate::log::{remove_log_files, topic_id_in};
-use crate::storage::deleted_name;
 use crate::types::{TopicId, TopicPartition};
 
 /// A partition of a deleted topic that has a directory.
@@ -105,15 +103,14 @@ impl PartitionRegistry {
     fn rename_deleted(&self, log: &DeletedLog, delay_ms: i64) {
         let (env, root) = (log.directory.env(), log.directory.path());
         let from = root.join(log.name.to_string());
-        let to: Arc<Path> = root.join(deleted_name(&log.name, env.random.uuid())).into();
-        let rename = || env.files.rename(&from, &to);
-        let renamed = match &log.partition {
+        let rename = |to: &Arc<Path>| match &log.partition {
             // Whoever still holds the log must not reach a successor's files by their path.
-            Some(partition) => partition.lock().log.relocate(&to, rename),
-            None => rename(),
+            Some(partition) => partition.lock().log.relocate(to, || env.files.rename(&from, to)),
+            None => env.files.rename(&from, to),
         };
+        let renamed = rename_for_deletion(env, root, &log.name, &self.agenda, delay_ms, rename);
         let result = match renamed {
-            Ok(()) => return self.agenda.plan(delay_ms, Job::RemoveDirectory(to.to_path_buf())),
+            Ok(()) => return,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             // The longer name needs disk space, which this deletion may be meant to free.
             Err(error) if is_no_room(&error) => {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::log_dir::DataDirectory;
 use crate::log::{DamageRules, topic_id_in};
 use crate::storage::Checkpoint;
 use crate::types::{Offset, TopicPartition};

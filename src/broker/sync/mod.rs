@@ -16,23 +16,14 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use self::pool::{SyncFailed, SyncPool};
-use super::log_dir::directory::DataDirectory;
-use super::partition::{Partition, TakenSync};
+use super::log_dir::DataDirectory;
+use super::partition::{Partition, SyncLane, TakenSync};
 use crate::env::{Env, is_of_a_name, spawn_thread};
 use crate::observe::Metrics;
 use crate::types::DirectoryId;
-
-/// Whose appends a sync is for. Commits of many groups dirty dozens of files at once; producers must not wait for all of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncLane {
-    /// Topics of clients.
-    Clients,
-    /// Internal topics.
-    Coordinators,
-}
 
 /// Syncs of one file system share journal commits when they run together, so clients get many at a time.
 const CLIENTS_PARALLEL_MAX: usize = 16;
@@ -41,6 +32,30 @@ const COORDINATORS_PARALLEL_MAX: usize = 4;
 
 /// Pause between retries of a deferred sync; the first retry follows at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// The sync queues of all log directories that were usable at startup.
+#[derive(Debug, Default)]
+pub(super) struct SyncThreads {
+    /// A broker has few log directories, so a linear search is the fastest lookup.
+    directories: Vec<SyncQueues>,
+}
+
+impl SyncThreads {
+    pub(super) fn add(&mut self, queues: SyncQueues) {
+        self.directories.push(queues);
+    }
+
+    /// Returns the queues of a log directory.
+    pub(super) fn of(&self, directory: DirectoryId) -> &SyncQueues {
+        let found = self.directories.iter().find(|queues| queues.clients.of == directory);
+        found.expect("every log directory in use has sync threads")
+    }
+
+    /// Syncs the queued partitions, then joins all threads. Blocks.
+    pub(super) fn close(&self) {
+        self.directories.iter().for_each(SyncQueues::close);
+    }
+}
 
 /// The queues of a log directory.
 #[derive(Debug)]
@@ -68,24 +83,28 @@ impl SyncQueues {
     }
 
     /// Blocks while the sync for clients lasts that is in flight now, if one is, and for `at_most`.
-    pub fn wait_for_sync_in_flight(&self, at_most: Duration) {
-        let mut state = self.clients.state.lock();
-        if state.in_flight {
-            self.clients.group_ended.wait_for(&mut state, at_most);
-        }
+    pub fn wait_for_sync_in_flight(&self, timeout: Duration) -> bool {
+        self.clients.wait_for_group(self.clients.state.lock(), timeout)
     }
 
     /// Lets the threads end once they have synced what is listed.
-    pub fn end(&self) {
+    fn end(&self) {
         self.clients.end();
         self.coordinators.end();
     }
 
     /// Syncs what is listed, then ends the threads. Blocks.
-    pub fn close(&self) {
+    fn close(&self) {
         self.end();
         self.clients.close();
         self.coordinators.close();
+    }
+}
+
+impl Drop for SyncQueues {
+    /// Stops the threads without joining them, because this may run on one of them.
+    fn drop(&mut self) {
+        self.end();
     }
 }
 
@@ -108,6 +127,16 @@ struct QueueState {
 }
 
 impl SyncQueue {
+    fn new(of: DirectoryId) -> Self {
+        Self {
+            of,
+            state: Mutex::default(),
+            pushed: Condvar::new(),
+            group_ended: Condvar::new(),
+            thread: Mutex::new(None),
+        }
+    }
+
     /// An empty queue and its thread, which syncs up to `parallel_max` files at the same time.
     fn start(
         env: &Env,
@@ -115,13 +144,7 @@ impl SyncQueue {
         metrics: Arc<Metrics>,
         parallel_max: usize,
     ) -> io::Result<Arc<Self>> {
-        let queue = Arc::new(Self {
-            of,
-            state: Mutex::default(),
-            pushed: Condvar::new(),
-            group_ended: Condvar::new(),
-            thread: Mutex::new(None),
-        });
+        let queue = Arc::new(Self::new(of));
         let thread = spawn_thread("sync", {
             let (queue, env) = (Arc::clone(&queue), env.clone());
             move || queue.run(&env, &metrics, parallel_max)
@@ -144,6 +167,11 @@ impl SyncQueue {
     fn end(&self) {
         self.state.lock().closing = true;
         self.pushed.notify_one();
+    }
+
+    /// Waits until the group in flight, if any, is synced. Returns false if `timeout` expired first.
+    fn wait_for_group(&self, mut state: MutexGuard<'_, QueueState>, timeout: Duration) -> bool {
+        !state.in_flight || !self.group_ended.wait_for(&mut state, timeout).timed_out()
     }
 
     /// Waits for the end of the thread. Blocks.
@@ -261,4 +289,47 @@ fn is_gone((partition, taken): &(&Arc<Partition>, TakenSync), error: &io::Error)
     // A move gives the old directory another name before it says where the log is, both with the log locked.
     let _no_move = partition.lock();
     partition.is_retired() || !Arc::ptr_eq(&partition.directory(), &taken.directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Uuid;
+
+    /// Reached only if the test fails.
+    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+
+    /// Queues without threads, so that the test controls when a sync ends.
+    fn queues() -> SyncQueues {
+        let queue = || Arc::new(SyncQueue::new(Uuid::ZERO));
+        SyncQueues { clients: queue(), coordinators: queue() }
+    }
+
+    #[test]
+    fn waiting_for_the_sync_in_flight_ignores_the_coordinator_lane() {
+        let queues = queues();
+        queues.coordinators.state.lock().in_flight = true;
+        assert!(queues.wait_for_sync_in_flight(Duration::ZERO));
+    }
+
+    #[test]
+    fn waiting_for_the_sync_in_flight_times_out() {
+        let queues = queues();
+        queues.clients.state.lock().in_flight = true;
+        assert!(!queues.wait_for_sync_in_flight(Duration::from_millis(1)));
+    }
+
+    #[test]
+    fn the_end_of_the_sync_in_flight_wakes_the_waiter() {
+        let queue = Arc::new(SyncQueue::new(Uuid::ZERO));
+        let mut state = queue.state.lock();
+        (state.in_flight, state.closing) = (true, true);
+        let sync_thread = spawn_thread("sync", {
+            let queue = Arc::clone(&queue);
+            move || queue.next_group(&mut Vec::new())
+        });
+        // The lock is held until the wait starts, so the group cannot end earlier.
+        assert!(queue.wait_for_group(state, LONG_TIMEOUT));
+        assert!(!sync_thread.unwrap().join().unwrap(), "the queue is closed and empty");
+    }
 }

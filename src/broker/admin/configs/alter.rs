@@ -7,145 +7,27 @@ use std::collections::{BTreeMap, HashSet};
 
 use tracing::level_filters::LevelFilter;
 
+use super::change::{
+    AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
+    VALUE_BYTES_MAX,
+};
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
-use super::{Broker, BrokerConfigs, loggers};
-use crate::broker::admin::topics::Mode;
+use super::{BrokerConfigs, loggers};
+use crate::broker::admin::{Admin, Mode};
 use crate::config::{
-    self, BrokerScope, InvalidBrokerOverride, InvalidGroupOverride, InvalidOverride,
-    ListChangeError, Overrides, Setting, refuse_restart_only, validate_broker_overrides,
-    validate_changes, validate_group_overrides, validate_topic_overrides,
+    self, BrokerScope, ListChangeError, Overrides, Setting, refuse_restart_only,
+    validate_broker_overrides, validate_changes, validate_group_overrides,
+    validate_topic_overrides,
 };
 use crate::metadata::{ConfigChange, ConfigResource, Image};
 use crate::observe;
-use crate::types::{BrokerId, InvalidTopicName, TopicName};
+use crate::types::{BrokerId, TopicName};
 
-/// Longest value, in bytes (Kafka writes its length in 15 bits).
-const VALUE_BYTES_MAX: usize = 32_767;
-
-/// Resources to change.
-#[derive(Clone, Debug)]
-pub struct AlterConfigs {
-    /// In the order of the request.
-    pub resources: Vec<ResourceChange>,
-    /// Whether they are changed or only checked.
-    pub mode: Mode,
-}
-
-/// What shall become of one resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResourceChange {
-    /// Which resource.
-    pub resource: ResourceName,
-    /// How.
-    pub change: KeyChange,
-}
-
-/// How the keys of a resource change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyChange {
-    /// These keys change, the others stay.
-    Incremental(Vec<(String, ConfigOperation)>),
-    /// These become all overrides that there are. `None` is no value and refused.
-    Replace(Vec<(String, Option<String>)>),
-}
-
-/// How one key changes. `None` is no value and refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ConfigOperation {
-    /// Gets this value.
-    Set(Option<String>),
-    /// Goes back to its default.
-    Delete,
-    /// A list gets these entries too.
-    Append(Option<String>),
-    /// A list loses these entries.
-    Subtract(Option<String>),
-    /// A number that is no operation.
-    Unknown(i8),
-}
-
-/// What became of one resource.
-#[derive(Debug)]
-pub struct AlterConfigOutcome {
-    /// As in the request.
-    pub resource: ResourceName,
-    /// Changed, or why not.
-    pub result: Result<(), AlterConfigError>,
-}
-
-/// Why the configs of a resource do not change; the texts are Kafka's.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum AlterConfigError {
-    /// INVALID_REQUEST.
-    #[error("Each resource must appear at most once.")]
-    DuplicateResource,
-    /// INVALID_REQUEST.
-    #[error("Error due to duplicate config keys")]
-    DuplicateKeys,
-    /// INVALID_REQUEST.
-    #[error("Null value not supported for : {0}")]
-    NullValue(String),
-    /// INVALID_REQUEST.
-    #[error("Unknown config operation {0}")]
-    UnknownOperation(i8),
-    /// INVALID_REQUEST.
-    #[error("Default topic resources are not allowed.")]
-    TopicWithoutName,
-    /// INVALID_TOPIC_EXCEPTION.
-    #[error("Topic name is invalid: {0}")]
-    InvalidTopicName(#[from] InvalidTopicName),
-    /// UNKNOWN_TOPIC_OR_PARTITION.
-    #[error("The topic '{0}' does not exist.")]
-    UnknownTopic(TopicName),
-    /// INVALID_CONFIG.
-    #[error(transparent)]
-    Topic(#[from] InvalidOverride),
-    /// INVALID_CONFIG.
-    #[error(transparent)]
-    List(#[from] ListChangeError),
-    /// INVALID_CONFIG.
-    #[error(
-        "The configuration value cannot be added because it exceeds the maximum value size of {VALUE_BYTES_MAX} bytes."
-    )]
-    ValueTooLong,
-    /// INVALID_REQUEST.
-    #[error(transparent)]
-    Broker(#[from] InvalidBrokerOverride),
-    /// INVALID_REQUEST.
-    #[error("Node id must be an integer, but it is: {0}")]
-    BrokerNotANumber(String),
-    /// INVALID_REQUEST.
-    #[error("Unexpected broker id, expected {node}, but received {received}")]
-    AnotherBroker {
-        /// This node.
-        node: BrokerId,
-        /// What was asked for.
-        received: String,
-    },
-    /// INVALID_CONFIG.
-    #[error("Logger {0} does not exist!")]
-    UnknownLogger(String),
-    /// INVALID_REQUEST.
-    #[error("Default group resources are not allowed.")]
-    GroupWithoutName,
-    /// INVALID_CONFIG.
-    #[error(transparent)]
-    Group(#[from] InvalidGroupOverride),
-    /// INVALID_REQUEST.
-    #[error("Subscription name can't be empty")]
-    SubscriptionWithoutName,
-    /// INVALID_REQUEST.
-    #[error("Unknown client metrics configuration: {0}")]
-    UnknownSubscriptionConfig(String),
-    /// KAFKA_STORAGE_ERROR.
-    #[error("The metadata log cannot be written: {0}")]
-    Storage(String),
-}
-
-impl Broker {
-    /// Changes the configs of resources in one append to the metadata log. One outcome per resource, in the order of the
-    /// request. Blocks.
-    pub fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
+impl Admin<'_> {
+    pub(in crate::broker) fn alter_configs(
+        &self,
+        request: AlterConfigs,
+    ) -> Vec<AlterConfigOutcome> {
         let _changes = self.changes.lock();
         let image = self.metadata.image();
         let plan = Plan {
@@ -188,7 +70,7 @@ impl Broker {
         for resource in resources {
             match resource {
                 ConfigResource::Broker(_) | ConfigResource::ClusterDefault => {
-                    return self.apply_image();
+                    return self.background.apply_image();
                 }
                 ConfigResource::Topic(name) => topics.extend(image.topic(name.as_str()).cloned()),
                 // The group coordinator subscribes to the image itself.
@@ -197,7 +79,7 @@ impl Broker {
                 | ConfigResource::Other { .. } => {}
             }
         }
-        self.apply_topics(&topics);
+        self.background.apply_topics(&topics);
     }
 }
 

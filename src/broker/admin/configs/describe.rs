@@ -1,7 +1,8 @@
 //! DescribeConfigs: what is in force, where it comes from and what else there would be (Kafka's `ConfigHelper`).
 
+use super::BrokerConfigs;
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource};
-use super::{Broker, BrokerConfigs};
+use crate::broker::admin::Admin;
 use crate::config::{DescribedConfig, describe_broker, describe_cluster_default};
 use crate::metadata::{ConfigResource, Image};
 use crate::types::{BrokerId, InvalidTopicName, TopicName};
@@ -54,9 +55,8 @@ pub enum DescribeConfigError {
     SubscriptionWithoutName,
 }
 
-impl Broker {
-    /// The configs of one resource at `image`. Does not block.
-    pub fn describe_configs(
+impl Admin<'_> {
+    pub(in crate::broker) fn describe_configs(
         &self,
         image: &Image,
         asked: &ResourceToDescribe,

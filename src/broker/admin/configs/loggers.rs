@@ -3,7 +3,7 @@
 
 use tracing::level_filters::LevelFilter;
 
-use super::alter::{AlterConfigError, ConfigOperation, KeyChange};
+use super::change::{AlterConfigError, ConfigOperation, KeyChange};
 use crate::config::{
     DescribedConfig, InvalidBrokerOverride, InvalidOverride, InvalidValue, Source,
 };

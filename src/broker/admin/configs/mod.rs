@@ -5,6 +5,7 @@
 //! [`Broker::changes`](crate::broker::Broker). It blocks on that append and belongs on the blocking pool.
 
 mod alter;
+mod change;
 mod describe;
 mod loggers;
 mod resource;
@@ -14,13 +15,12 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use alter::{
+pub use change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
 };
 pub use describe::{DescribeConfigError, ResourceToDescribe};
 pub use resource::{ResourceName, ResourceType};
 
-use crate::broker::Broker;
 use crate::config::{
     BrokerSettings, DescribedConfig, Layers, Overrides, describe_group, describe_topic,
 };

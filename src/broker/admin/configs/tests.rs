@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::alter::{AlterConfigError, ConfigOperation, KeyChange, Plan, ResourceChange};
+use super::alter::Plan;
+use super::change::{AlterConfigError, ConfigOperation, KeyChange, ResourceChange};
 use super::{BrokerConfigs, ResourceName, ResourceType};
 use crate::config::BrokerSettings;
 use crate::metadata::{ConfigResource, Image, Topic};

@@ -2,7 +2,7 @@
 
 use super::create::{self, CreateTopicError, CreationRules, TopicSpec};
 use super::internal;
-use crate::broker::Broker;
+use crate::broker::admin::Admin;
 use crate::metadata::Image;
 use crate::types::TopicName;
 
@@ -15,10 +15,8 @@ pub struct NotCreated {
     pub error: CreateTopicError,
 }
 
-impl Broker {
-    /// True if a client that asks for these topics makes them: some are missing, their names are legal, and the settings
-    /// allow it.
-    pub fn would_auto_create<'a>(
+impl Admin<'_> {
+    pub(in crate::broker) fn would_auto_create<'a>(
         &self,
         image: &Image,
         mut names: impl Iterator<Item = &'a str>,
@@ -26,9 +24,10 @@ impl Broker {
         self.settings.auto_create_topics_enable && names.any(|name| is_missing(image, name))
     }
 
-    /// Makes the missing ones of `names`, with the broker's defaults, in one append to the metadata log. What it returns could
-    /// not be made; a topic that somebody else has made meanwhile is no failure. Blocks.
-    pub fn auto_create<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<NotCreated> {
+    pub(in crate::broker) fn auto_create<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Vec<NotCreated> {
         let _changes = self.changes.lock();
         let image = self.metadata.image();
         let mut missing: Vec<&str> = names.filter(|name| is_missing(&image, name)).collect();

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use super::assignment as placement;
 use super::assignment::{Assignment, InvalidAssignment};
-use super::internal::CLUSTER_METADATA;
-use super::{BATCH_RECORDS_MAX, Mode};
-use crate::broker::Broker;
+use super::{BATCH_RECORDS_MAX, Mode, assignment};
+use crate::broker::admin::Admin;
 use crate::broker::admin::configs::BrokerConfigs;
+use crate::broker::internal_topics::CLUSTER_METADATA;
 use crate::config::{
     BrokerSettings, InvalidOverride, ineffective_overrides, table, validate_topic_overrides,
 };
@@ -149,10 +148,11 @@ impl From<MetadataError> for CreateTopicError {
     }
 }
 
-impl Broker {
-    /// Creates topics in one append to the metadata log. One outcome per name, in the order in which the request names them
-    /// first. Blocks.
-    pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
+impl Admin<'_> {
+    pub(in crate::broker) fn create_topics(
+        &self,
+        request: CreateTopics,
+    ) -> Vec<CreateTopicOutcome> {
         let _changes = self.changes.lock();
         let image = self.metadata.image();
         let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
@@ -389,7 +389,7 @@ fn place_as_told(
     if spec.partitions != -1 {
         return Err(CreateTopicError::AssignmentAndPartitions);
     }
-    let placed = placement::by_index(rules.node, &spec.assignments)?;
+    let placed = assignment::by_index(rules.node, &spec.assignments)?;
     let replicas = placed.first().map_or(1, Vec::len);
     Ok((placed, i16::try_from(replicas).unwrap_or(i16::MAX)))
 }

@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
-use super::assignment as placement;
 use super::assignment::InvalidAssignment;
-use super::{BATCH_RECORDS_MAX, Mode};
-use crate::broker::Broker;
+use super::{BATCH_RECORDS_MAX, Mode, assignment};
+use crate::broker::admin::Admin;
 use crate::metadata::{Image, MetadataError, Topic};
 use crate::types::{BrokerId, PartitionIndex, TopicId};
 
@@ -95,9 +94,11 @@ impl From<MetadataError> for GrowTopicError {
     }
 }
 
-impl Broker {
-    /// Adds partitions to topics. One outcome per name, in the order in which the request names them first. Blocks.
-    pub fn create_partitions(&self, request: CreatePartitions) -> Vec<GrowTopicOutcome> {
+impl Admin<'_> {
+    pub(in crate::broker) fn create_partitions(
+        &self,
+        request: CreatePartitions,
+    ) -> Vec<GrowTopicOutcome> {
         let _changes = self.changes.lock();
         let planned = plan(&self.metadata.image(), self.settings.node_id, request.topics);
         let settle = |(name, result): (String, Result<Growth, GrowTopicError>)| {
@@ -192,7 +193,7 @@ fn checked_assignments(
     }
     let replicas = topic.partitions.first().map(|partition| partition.replicas.len());
     for assignment in assignments {
-        placement::check_replicas(node, assignment, replicas)?;
+        assignment::check_replicas(node, assignment, replicas)?;
     }
     Ok(assignments.to_vec())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::broker::Broker;
+use crate::broker::admin::Admin;
 use crate::metadata::{Image, MetadataError, TopicRef};
 use crate::types::{TopicId, TopicName, Uuid};
 
@@ -58,10 +58,11 @@ pub enum DeleteTopicError {
     Storage(String),
 }
 
-impl Broker {
-    /// Deletes topics in one append to the metadata log; their directories are renamed before this returns. One outcome per
-    /// topic, in the order in which the request points at them first. Blocks.
-    pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
+impl Admin<'_> {
+    pub(in crate::broker) fn delete_topics(
+        &self,
+        topics: Vec<TopicToDelete>,
+    ) -> Vec<DeleteTopicOutcome> {
         if !self.settings.delete_topic_enable {
             return topics.into_iter().map(disabled).collect();
         }
@@ -76,7 +77,7 @@ impl Broker {
         let topics: Vec<_> =
             planned.iter().filter(|p| p.result.is_ok()).filter_map(before).collect();
         let results = self.metadata.delete_topics(doomed);
-        self.apply_topics(&topics);
+        self.background.apply_topics(&topics);
         Self::settle_deletions(planned, results)
     }
 

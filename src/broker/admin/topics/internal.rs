@@ -4,10 +4,8 @@
 //! transactions and share groups. One node holds one replica whatever the settings ask for.
 
 use super::TopicSpec;
+use crate::broker::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::config::{BrokerSettings, Layers, Value, table};
-
-/// The metadata log. Clients never see it as a topic, and cannot create one of its name.
-pub(super) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
 /// A topic whose records are state of the broker (Kafka's `Topic.INTERNAL_TOPICS`).
 struct InternalTopic {
@@ -22,13 +20,13 @@ struct InternalTopic {
 
 const INTERNAL_TOPICS: &[InternalTopic] = &[
     InternalTopic {
-        name: "__consumer_offsets",
+        name: CONSUMER_OFFSETS,
         partitions: "offsets.topic.num.partitions",
         segment_bytes: "offsets.topic.segment.bytes",
         configs: &[("cleanup.policy", "compact"), ("compression.type", "producer")],
     },
     InternalTopic {
-        name: "__transaction_state",
+        name: TRANSACTION_STATE,
         partitions: "transaction.state.log.num.partitions",
         segment_bytes: "transaction.state.log.segment.bytes",
         configs: &[
@@ -39,7 +37,7 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
         ],
     },
     InternalTopic {
-        name: "__share_group_state",
+        name: SHARE_GROUP_STATE,
         partitions: "share.coordinator.state.topic.num.partitions",
         segment_bytes: "share.coordinator.state.topic.segment.bytes",
         configs: &[
@@ -51,14 +49,9 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
     },
 ];
 
-/// True for the topics of the group, transaction and share coordinators.
-pub fn is_internal(name: &str) -> bool {
-    by_name(name).is_some()
-}
-
 /// How an internal topic is created; `None` for every other name.
 pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
-    let internal = by_name(name)?;
+    let internal = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
     let owned = |&(key, value): &(&str, &str)| (key.to_owned(), Some(value.to_owned()));
     let segment_bytes = number(settings, internal.segment_bytes).to_string();
     let mut configs: Vec<_> = internal.configs.iter().map(owned).collect();
@@ -69,10 +62,6 @@ pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
         configs,
         ..TopicSpec::with_defaults(name)
     })
-}
-
-fn by_name(name: &str) -> Option<&'static InternalTopic> {
-    INTERNAL_TOPICS.iter().find(|topic| topic.name == name)
 }
 
 /// A setting that is given at start or has its default.

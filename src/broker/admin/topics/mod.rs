@@ -22,17 +22,10 @@ pub use self::create_partitions::{
 pub use auto_create::NotCreated;
 pub use create::{CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, TopicSpec};
 pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
-pub use internal::is_internal;
+
+pub use super::Mode;
+pub use crate::broker::internal_topics::is_internal;
 
 /// Most partitions that one request may create, and most records that it may write (Kafka's `MAX_PARTITIONS_PER_BATCH` and
 /// `MAX_RECORDS_PER_USER_OP`). A request that asks for more is refused as a whole with POLICY_VIOLATION.
 pub const BATCH_RECORDS_MAX: usize = 10_000;
-
-/// Whether a request changes anything.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    /// Check and change.
-    Apply,
-    /// Check only.
-    ValidateOnly,
-}

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::assignment as placement;
 use super::assignment::{Assignment, InvalidAssignment};
 use super::create::{self, CreationRules};
-use super::create_partitions as grow;
 use super::create_partitions::{GrowTopicError, TopicGrowth};
 use super::delete::{self, DeleteTopicError, TopicToDelete};
-use super::{BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, internal};
+use super::{
+    BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, assignment, create_partitions, internal,
+};
 use crate::config::BrokerSettings;
 use crate::metadata::{CollisionIndex, Image, PartitionState, Topic};
 use crate::types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, Uuid};
@@ -118,7 +118,7 @@ fn assignments_must_cover_each_partition_once() {
         partition: PartitionIndex::new(partition),
         replicas: replicas.iter().copied().map(BrokerId::new).collect(),
     };
-    let place = |all: &[Assignment]| placement::by_index(NODE, all);
+    let place = |all: &[Assignment]| assignment::by_index(NODE, all);
     let swapped = place(&[assign(1, &[1]), assign(0, &[1])]).unwrap();
     assert_eq!(swapped, vec![vec![NODE], vec![NODE]]);
     let twice = InvalidAssignment::PartitionTwice(PartitionIndex::new(0));
@@ -161,9 +161,14 @@ fn ids_that_come_twice_or_are_unknown_delete_nothing() {
 #[test]
 fn growing_by_two_billion_partitions_costs_nothing() {
     let grow = |name: &str, count| TopicGrowth { name: name.to_owned(), count, assignments: None };
-    let told = grow::plan(&image(&["a"]), NODE, vec![grow("a", i32::MAX), grow("b", i32::MAX)]);
+    let told = create_partitions::plan(
+        &image(&["a"]),
+        NODE,
+        vec![grow("a", i32::MAX), grow("b", i32::MAX)],
+    );
     assert!(told.iter().all(|(_, r)| matches!(r, Err(GrowTopicError::TooManyPartitions))));
-    let told = grow::plan(&image(&["a"]), NODE, vec![grow("b", i32::MAX), grow("a", 2)]);
+    let told =
+        create_partitions::plan(&image(&["a"]), NODE, vec![grow("b", i32::MAX), grow("a", 2)]);
     assert!(matches!(told[0].1, Err(GrowTopicError::UnknownTopic)));
     assert!(told[1].1.is_ok());
 }

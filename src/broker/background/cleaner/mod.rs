@@ -17,10 +17,9 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex};
 
-pub(in crate::broker) use self::worker::CleaningTools;
+pub(super) use self::worker::CleaningTools;
 use self::worker::Worker;
 use crate::broker::partition::Partition;
-pub use crate::broker::partition::cleaning_state::CleaningState;
 use crate::env::spawn_thread;
 
 /// Partitions to be looked at, and the threads that look.
@@ -50,7 +49,7 @@ struct QueueState {
 
 impl Cleaner {
     /// Starts `log.cleaner.threads` threads, none if `log.cleaner.enable` is off.
-    pub(in crate::broker) fn start(tools: CleaningTools) -> io::Result<Self> {
+    pub(super) fn start(tools: CleaningTools) -> io::Result<Self> {
         let settings = tools.settings();
         let cleaner =
             Self { queue: Arc::default(), tools: Arc::new(tools), threads: Mutex::default() };
@@ -64,7 +63,7 @@ impl Cleaner {
 
     /// Starts threads, or lets some end after the log that they are cleaning, so that there are `wanted` (Kafka's
     /// `LogCleaner.reconfigure`).
-    pub(in crate::broker) fn set_threads(&self, wanted: usize) -> io::Result<()> {
+    pub(super) fn set_threads(&self, wanted: usize) -> io::Result<()> {
         let mut threads = self.threads.lock();
         threads.retain(|thread| !thread.is_finished());
         for _ in 0..self.queue.want_threads(wanted) {

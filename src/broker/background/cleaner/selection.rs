@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use crate::log::compaction::Assessment;
 
 /// Number of the log to clean first.
-pub(in crate::broker) fn first(assessments: &[Assessment]) -> Option<usize> {
+pub(super) fn first(assessments: &[Assessment]) -> Option<usize> {
     let numbered = assessments.iter().enumerate();
     numbered.max_by(|(_, a), (_, b)| urgency(a, b)).map(|(number, _)| number)
 }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::CleaningQueue;
+use crate::broker::log_dir::stalls::BlockingProbe;
 use crate::broker::partition::Partition;
+use crate::broker::sync::SyncThreads;
 use crate::env::{Clock, give_way, voluntary_switches};
 use crate::log::compaction::{Pace, Stop};
 use crate::observe::Gauge;
@@ -27,14 +29,14 @@ const PATIENCE: u32 = 3;
 
 /// A rate that all threads share.
 #[derive(Debug)]
-pub(in crate::broker) struct Throttle {
+pub(super) struct Throttle {
     clock: Arc<dyn Clock>,
     /// When the bytes so far may have been moved.
     paid_to: Mutex<Duration>,
 }
 
 impl Throttle {
-    pub(in crate::broker) fn new(clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, paid_to: Mutex::default() }
     }
 
@@ -52,45 +54,45 @@ impl Throttle {
 
 /// The pace of one round.
 #[derive(Debug)]
-pub(in crate::broker) struct RoundPace<'p> {
-    pub(in crate::broker) queue: &'p CleaningQueue,
-    pub(in crate::broker) partition: &'p Partition,
-    pub(in crate::broker) throttle: &'p Throttle,
-    pub(in crate::broker) bytes_per_second: f64,
+pub(super) struct RoundPace<'p> {
+    pub(super) queue: &'p CleaningQueue,
+    pub(super) partition: &'p Partition,
+    pub(super) sync_threads: &'p SyncThreads,
+    pub(super) throttle: &'p Throttle,
+    pub(super) bytes_per_second: f64,
     /// Nobody else takes this lock; it is here because a pace is shared.
-    pub(in crate::broker) step: Mutex<Step>,
-    pub(in crate::broker) left: BytesLeft<'p>,
+    pub(super) slice: Mutex<WorkSlice>,
+    pub(super) left: BytesLeft<'p>,
 }
 
 /// The work of this thread since the last look.
 #[derive(Debug)]
-pub(in crate::broker) struct Step {
+pub(super) struct WorkSlice {
     moved_bytes: u64,
-    began: Duration,
-    /// Times that the thread had given up the CPU by itself.
-    switches: u64,
+    probe: BlockingProbe,
 }
 
-impl Step {
-    pub(in crate::broker) fn begin(clock: &dyn Clock) -> Self {
-        Self { moved_bytes: 0, began: clock.monotonic(), switches: voluntary_switches() }
+impl WorkSlice {
+    pub(super) fn begin(clock: &dyn Clock) -> Self {
+        let probe = BlockingProbe::start(clock.monotonic(), Some(voluntary_switches()));
+        Self { moved_bytes: 0, probe }
     }
 
     /// How long it may wait for a sync; `None` if the page cache has served it, and it was in nobody's way.
     fn patience(&self, now: Duration, switches: u64) -> Option<Duration> {
-        (switches > self.switches).then(|| now.saturating_sub(self.began) * PATIENCE)
+        self.probe.has_blocked(|| switches).then(|| self.probe.elapsed(now) * PATIENCE)
     }
 }
 
 /// What a round still has to read, as part of a gauge; nothing once it is over.
 #[derive(Debug)]
-pub(in crate::broker) struct BytesLeft<'m> {
+pub(super) struct BytesLeft<'m> {
     gauge: &'m Gauge,
     bytes: AtomicU64,
 }
 
 impl<'m> BytesLeft<'m> {
-    pub(in crate::broker) fn new(gauge: &'m Gauge, bytes: u64) -> Self {
+    pub(super) fn new(gauge: &'m Gauge, bytes: u64) -> Self {
         gauge.add(signed(bytes));
         Self { gauge, bytes: AtomicU64::new(bytes) }
     }
@@ -126,18 +128,19 @@ impl RoundPace<'_> {
 
 impl Pace for RoundPace<'_> {
     fn go_on(&self, bytes: u64) -> Result<(), Stop> {
-        let mut step = self.step.lock();
-        step.moved_bytes += bytes;
-        if step.moved_bytes < STEP_BYTES {
+        let mut slice = self.slice.lock();
+        slice.moved_bytes += bytes;
+        if slice.moved_bytes < STEP_BYTES {
             return Ok(());
         }
         let clock = self.throttle.clock.as_ref();
-        if let Some(patience) = step.patience(clock.monotonic(), voluntary_switches()) {
-            self.partition.directory().sync_queues().wait_for_sync_in_flight(patience);
+        if let Some(patience) = slice.patience(clock.monotonic(), voluntary_switches()) {
+            let directory = self.partition.directory().id();
+            self.sync_threads.of(directory).wait_for_sync_in_flight(patience);
         }
         give_way();
-        let goes_on = self.look(step.moved_bytes);
-        *step = Step::begin(clock);
+        let goes_on = self.look(slice.moved_bytes);
+        *slice = WorkSlice::begin(clock);
         goes_on
     }
 
@@ -194,9 +197,10 @@ mod tests {
     #[test]
     fn only_a_step_that_needed_the_disk_waits_for_syncs_and_keeps_a_quarter_of_the_time() {
         let ms = Duration::from_millis;
-        let step = Step { moved_bytes: STEP_BYTES, began: ms(10), switches: 7 };
-        assert_eq!(step.patience(ms(12), 7), None);
-        assert_eq!(step.patience(ms(12), 8), Some(ms(6)));
+        let slice =
+            WorkSlice { moved_bytes: STEP_BYTES, probe: BlockingProbe::start(ms(10), Some(7)) };
+        assert_eq!(slice.patience(ms(12), 7), None);
+        assert_eq!(slice.patience(ms(12), 8), Some(ms(6)));
     }
 
     #[test]

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::throttler::{BytesLeft, RoundPace, Step, Throttle};
-use super::{CleaningQueue, selection as choice};
+use super::throttler::{BytesLeft, RoundPace, Throttle, WorkSlice};
+use super::{CleaningQueue, selection};
+use crate::broker::context::Context;
 use crate::broker::partition::Partition;
 use crate::broker::registry::PartitionRegistry;
 use crate::broker::scheduler::{Agenda, Job};
+use crate::broker::sync::SyncThreads;
 use crate::config::CleanerSettings;
 use crate::env::{ByteBudget, Env, Pool, lower_thread_priority};
 use crate::log::compaction::{
@@ -35,26 +37,22 @@ pub(in crate::broker) struct CleaningTools {
     env: Env,
     registry: Arc<PartitionRegistry>,
     agenda: Arc<Agenda>,
+    sync_threads: Arc<SyncThreads>,
     budget: Arc<ByteBudget>,
     metrics: Arc<Metrics>,
     throttle: Throttle,
 }
 
 impl CleaningTools {
-    pub(in crate::broker) fn new(
-        env: &Env,
-        registry: &Arc<PartitionRegistry>,
-        agenda: &Arc<Agenda>,
-        budget: &Arc<ByteBudget>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(in crate::broker) fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> Self {
         Self {
-            env: env.clone(),
-            registry: Arc::clone(registry),
-            agenda: Arc::clone(agenda),
-            budget: budget.pool(Pool::Cleaner),
-            metrics: Arc::clone(metrics),
-            throttle: Throttle::new(Arc::clone(&env.clock)),
+            env: context.env.clone(),
+            registry: Arc::clone(&context.partitions),
+            agenda: Arc::clone(&context.scheduler),
+            sync_threads: Arc::clone(sync_threads),
+            budget: context.budget.pool(Pool::Cleaner),
+            metrics: Arc::clone(&context.metrics),
+            throttle: Throttle::new(Arc::clone(&context.env.clock)),
         }
     }
 
@@ -79,18 +77,18 @@ impl CleaningTools {
 
 /// One thread.
 #[derive(Debug)]
-pub(in crate::broker) struct Worker {
+pub(super) struct Worker {
     queue: Arc<CleaningQueue>,
     tools: Arc<CleaningTools>,
 }
 
 impl Worker {
-    pub(in crate::broker) fn new(queue: Arc<CleaningQueue>, tools: Arc<CleaningTools>) -> Self {
+    pub(super) fn new(queue: Arc<CleaningQueue>, tools: Arc<CleaningTools>) -> Self {
         Self { queue, tools }
     }
 
     /// Looks and cleans until the queue is closed.
-    pub(in crate::broker) fn run(&self) {
+    pub(super) fn run(&self) {
         // Whoever produces or consumes goes first.
         lower_thread_priority();
         while let Some(candidates) = self.queue.take_all() {
@@ -109,7 +107,7 @@ impl Worker {
                 assessments.push(assessment);
             }
         }
-        let chosen = due.swap_remove(choice::first(&assessments)?);
+        let chosen = due.swap_remove(selection::first(&assessments)?);
         self.queue.add(due);
         let dirty_percent = assessments.iter().map(Assessment::dirty_ratio).fold(0.0, f64::max);
         self.tools.metrics.cleaner_max_dirty_percent.set((dirty_percent * 100.0) as i64);
@@ -208,9 +206,10 @@ impl Worker {
         let pace = RoundPace {
             queue: &self.queue,
             partition,
+            sync_threads: &self.tools.sync_threads,
             throttle: &self.tools.throttle,
             bytes_per_second: settings.io_max_bytes_per_second,
-            step: Mutex::new(Step::begin(self.tools.env.clock.as_ref())),
+            slice: Mutex::new(WorkSlice::begin(self.tools.env.clock.as_ref())),
             left: BytesLeft::new(
                 &self.tools.metrics.cleaner_bytes_left,
                 assessment.clean_bytes + 2 * assessment.cleanable_bytes,

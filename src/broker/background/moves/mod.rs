@@ -27,8 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(in crate::broker) use self::mover::MoveTools;
-pub use crate::broker::admin::alter_log_dirs::MoveRequestError;
-use crate::broker::log_dir::directory::DataDirectory;
+use crate::broker::log_dir::DataDirectory;
 use crate::env::spawn_thread;
 use crate::types::{Offset, TopicId, TopicPartition};
 

@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Move, Moves};
-use crate::broker::log_dir::directory::{DataDirectory, Incoming};
+use crate::broker::log_dir::{CHECKPOINTS, DataDirectory, Incoming};
 use crate::broker::partition::{Appender, Partition};
-use crate::broker::registry::checkpoints::CHECKPOINTS;
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::scheduler::{Agenda, Job};
 use crate::env::{Env, Shutdown, is_no_room};

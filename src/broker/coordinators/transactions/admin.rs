@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::markers::MarkError;
-use crate::broker::Broker;
+use crate::broker::coordinators::Coordinators;
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::BoxFuture;
 use crate::log::ActiveProducer;
@@ -29,14 +29,12 @@ pub enum DescribeProducersError {
     Storage,
 }
 
-impl Broker {
-    /// Writes markers, each once: one verdict for each partition of each marker, in order, when what is written is durable. The
-    /// coordinators of the transactions are not told.
-    pub fn write_transaction_markers(
+impl Coordinators {
+    pub(in crate::broker) fn write_transaction_markers(
         self: &Arc<Self>,
         asked: Vec<WriteMarker>,
     ) -> BoxFuture<Vec<Vec<Result<(), MarkError>>>> {
-        let broker = Arc::clone(self);
+        let coordinators = Arc::clone(self);
         Box::pin(async move {
             let mut verdicts = Vec::with_capacity(asked.len());
             for WriteMarker { marker, partitions } in &asked {
@@ -44,14 +42,13 @@ impl Broker {
                     verdicts.push(partitions.iter().map(|_| Err(MarkError::NoProducer)).collect());
                     continue;
                 }
-                verdicts.push(broker.write_markers(marker, partitions).await);
+                verdicts.push(coordinators.write_markers(marker, partitions).await);
             }
             verdicts
         })
     }
 
-    /// The producers that a partition knows, in the order of their ids. Blocks on the disk if its log is closed.
-    pub fn describe_producers(
+    pub(in crate::broker) fn describe_producers(
         &self,
         found: Lookup,
     ) -> Result<Vec<ActiveProducer>, DescribeProducersError> {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::markers::MarkError;
-use crate::broker::Broker;
+use crate::broker::coordinators::Coordinators;
 use crate::coordinator::TransactionalId;
 use crate::coordinator::runtime::CallError;
 use crate::coordinator::transactions::{TransactionCommand, TransactionErrand, WriteMarkers};
@@ -55,7 +55,7 @@ impl Errands {
     }
 }
 
-impl Broker {
+impl Coordinators {
     /// Carries out what a shard of transactions asks for.
     pub(in crate::broker) fn run_transaction_errand(
         self: Arc<Self>,
@@ -63,7 +63,7 @@ impl Broker {
         errand: TransactionErrand,
     ) {
         let TransactionErrand::WriteMarkers(asked) = errand;
-        if self.errands.take_on(&asked) {
+        if self.marker_writer.take_on(&asked) {
             // Detached: it ends when all markers are written, or with the broker.
             drop(env::spawn(async move { self.end_transactions(shard, asked).await }));
         }
@@ -72,7 +72,7 @@ impl Broker {
     async fn end_transactions(self: Arc<Self>, shard: PartitionIndex, asked: WriteMarkers) {
         let id = asked.id.clone();
         self.end_transaction(shard, asked).await;
-        while let Some(next) = self.errands.done(&id) {
+        while let Some(next) = self.marker_writer.done(&id) {
             self.end_transaction(shard, next).await;
         }
     }
@@ -126,7 +126,7 @@ impl Broker {
     /// Waits before the next try; false if the broker stops.
     async fn pause(&self, pauses: &mut Pauses) -> bool {
         tokio::select! {
-            () = tokio::time::sleep(pauses.next()) => true,
+            () = self.env.clock.sleep(pauses.next()) => true,
             () = self.shutdown.requested() => false,
         }
     }

@@ -5,10 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::broker::Broker;
-use crate::broker::coordinators::groups::CONSUMER_OFFSETS;
-use crate::broker::partition::sync_waiter::SyncWait;
-use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed};
+use crate::broker::coordinators::Coordinators;
+use crate::broker::internal_topics::CONSUMER_OFFSETS;
+use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWait};
 use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::step::{BoxFuture, off_thread};
 use crate::coordinator::groups::{GroupCommand, GroupReply, MarkerError};
@@ -76,7 +75,7 @@ enum Marking {
     Group(BoxFuture<Result<(), MarkError>>),
 }
 
-impl Broker {
+impl Coordinators {
     /// Ends a producer's transaction in partitions, those of the groups among them; one verdict for each, in order, when those
     /// that are written are durable.
     pub(in crate::broker) async fn write_markers(
@@ -116,7 +115,7 @@ impl Broker {
     }
 
     fn begin_marking(&self, marker: &Marker, partition: &TopicPartition) -> Marking {
-        let found = self.find_by_name(partition.topic.as_str(), partition.partition);
+        let found = self.partitions.find_by_name(partition.topic.as_str(), partition.partition);
         if partition.topic.as_str() == CONSUMER_OFFSETS && !matches!(found, Lookup::Unknown) {
             return Marking::Group(self.mark_group(marker, partition.partition));
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Broker;
+use crate::broker::coordinators::Coordinators;
 use crate::broker::partition::Partition;
 use crate::broker::step::BoxFuture;
 use crate::coordinator::transactions::{TransactionCommand, TransactionOverview, TransactionReply};
@@ -23,9 +23,8 @@ pub struct OpenTransactions {
     pub shards_failed: usize,
 }
 
-impl Broker {
-    /// Asks every shard that has a log.
-    pub fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
+impl Coordinators {
+    pub(in crate::broker) fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
         let answers = self.transaction_call_each(|| TransactionCommand::Overview);
         Box::pin(async move {
             let mut open = OpenTransactions::default();
@@ -40,9 +39,7 @@ impl Broker {
             open
         })
     }
-    /// Open partitions whose oldest open transaction should have ended long ago, which means that nobody will end it. Costs
-    /// those without an open transaction a look at their view.
-    pub fn partitions_with_late_transactions(&self) -> usize {
+    pub(in crate::broker) fn partitions_with_late_transactions(&self) -> usize {
         let longest_ms = i64::from(self.transaction_settings.transaction_max_timeout_ms);
         let late_before = self.env.clock.wall().get() - longest_ms - LATE_BUFFER_MS;
         let partitions = self.partitions.open_partitions();

@@ -12,9 +12,10 @@ pub use self::metrics::OpenTransactions;
 pub use admin::{DescribeProducersError, WriteMarker};
 pub use markers::MarkError;
 
+use super::Coordinators;
 use super::producer_ids::ProducerIds;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
-use crate::broker::Broker;
+use crate::broker::internal_topics::TRANSACTION_STATE;
 use crate::broker::step::{BoxFuture, Step};
 use crate::coordinator::runtime::Coordinator;
 pub use crate::coordinator::transactions::TRANSACTION_VERSION;
@@ -23,10 +24,7 @@ use crate::coordinator::transactions::{
     TransactionReply, TransactionSettings, Transactions,
 };
 use crate::observe::CoordinatorOf;
-use crate::types::PartitionIndex;
-
-/// Where transactional ids and their transactions are kept (Kafka's `Topic.TRANSACTION_STATE_TOPIC_NAME`).
-pub const TRANSACTION_STATE: &str = "__transaction_state";
+use crate::types::{PartitionIndex, TransactionVersion};
 
 /// How often InitProducerId waits for a new block of producer ids before the client must retry.
 const PRODUCER_ID_RETRIES_MAX: usize = 8;
@@ -34,8 +32,8 @@ const PRODUCER_ID_RETRIES_MAX: usize = 8;
 impl Coordinated for Transactions {
     const TOPIC: &'static str = TRANSACTION_STATE;
 
-    fn coordinator(broker: &Broker) -> &Arc<Coordinator<Self>> {
-        &broker.transactions
+    fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>> {
+        &coordinators.transactions
     }
 }
 
@@ -45,13 +43,10 @@ pub(in crate::broker) fn start(
     settings: Arc<TransactionSettings>,
     producer_ids: Arc<ProducerIds>,
 ) -> Arc<Coordinator<Transactions>> {
-    let metrics = Arc::clone(&parts.metrics);
-    let broker = parts.broker.clone();
-    let verifies: Arc<dyn Fn() -> bool + Send + Sync> = Arc::new(move || {
-        broker
-            .upgrade()
-            .is_some_and(|it| it.in_force.get().transaction_partition_verification_enable)
-    });
+    let metrics = Arc::clone(&parts.context.metrics);
+    let config = Arc::clone(&parts.context.dynamic_config);
+    let verifies: Arc<dyn Fn() -> bool + Send + Sync> =
+        Arc::new(move || config.get().transaction_partition_verification_enable);
     parts.start(
         CoordinatorOf::Transactions,
         move || {
@@ -59,19 +54,18 @@ pub(in crate::broker) fn start(
             Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics))
                 .with_verification(Arc::clone(&verifies))
         },
-        Broker::run_transaction_errand,
+        Coordinators::run_transaction_errand,
     )
 }
 
-impl Broker {
-    /// Makes sure that transactions have a place: creates `__transaction_state` when it is first needed.
-    pub fn ensure_transaction_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
+impl Coordinators {
+    pub(in crate::broker) fn ensure_transaction_topic(
+        self: &Arc<Self>,
+    ) -> Step<Result<(), CoordinatorError>> {
         self.ensure_topic_of::<Transactions>()
     }
 
-    /// Sends a command to the shard of a transactional id. It is queued, behind those that came earlier, before this returns,
-    /// unless the very first one must create `__transaction_state`.
-    pub fn transaction_call(
+    pub(in crate::broker) fn transaction_call(
         self: &Arc<Self>,
         id: &str,
         command: TransactionCommand,
@@ -89,9 +83,9 @@ impl Broker {
         id: &str,
         asked: InitProducer,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
-        let (broker, id) = (Arc::clone(self), id.to_owned());
-        let send = move |broker: &Arc<Self>| {
-            broker
+        let (coordinators, id) = (Arc::clone(self), id.to_owned());
+        let send = move |coordinators: &Arc<Self>| {
+            coordinators
                 .call_shard_of::<Transactions>(&id, TransactionCommand::InitProducer(asked.clone()))
         };
         let first = send(self);
@@ -102,36 +96,31 @@ impl Broker {
                     reply,
                     TransactionReply::InitProducer(Err(TransactionError::NotAvailable))
                 );
-                if !lacked_id || broker.ensure_producer_ids().finish().await.is_err() {
+                if !lacked_id || coordinators.ensure_producer_ids().finish().await.is_err() {
                     break;
                 }
-                reply = send(&broker).await?;
+                reply = send(&coordinators).await?;
             }
             Ok(reply)
         })
     }
 
-    /// Sends a command to every shard that has a log; the answers in order of the shards.
-    pub fn transaction_call_each(
+    pub(in crate::broker) fn transaction_call_each(
         &self,
         command: impl Fn() -> TransactionCommand,
     ) -> BoxFuture<Vec<Result<TransactionReply, CoordinatorError>>> {
         self.call_each_shard_of::<Transactions>(command)
     }
 
-    /// About how much memory the shard of a transactional id takes, and so what is known of the id at most.
-    pub fn transaction_state_bytes(&self, id: &str) -> usize {
+    pub(in crate::broker) fn transaction_state_bytes(&self, id: &str) -> usize {
         self.state_bytes_of::<Transactions>(id)
     }
 
-    /// The partition of `__transaction_state` that keeps a transactional id; `None` before the topic exists.
-    pub fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
+    pub(in crate::broker) fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
         self.shard_of::<Transactions>(id)
     }
 
-    /// Makes partitions part of a producer's open transaction (version 2) or makes sure that they are (version 1): what has to
-    /// be done before something of the transaction is first written to them.
-    pub fn join_transaction(
+    pub(in crate::broker) fn join_transaction(
         self: &Arc<Self>,
         asked: Partitions,
     ) -> BoxFuture<Result<(), TransactionError>> {
@@ -139,8 +128,31 @@ impl Broker {
         Box::pin(async move { verdicts.await.into_iter().collect() })
     }
 
+    /// As [`Broker::join_transaction`], with a verdict for each partition: in version 1 each stands for itself.
+    pub(in crate::broker) fn join_partitions(
+        self: &Arc<Self>,
+        asked: Partitions,
+    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
+        let (id, count) = (asked.id.clone(), asked.partitions.len());
+        let command = match asked.version {
+            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(asked),
+            TransactionVersion::V2 => TransactionCommand::AddPartitions(asked),
+        };
+        let reply = self.transaction_call(id.as_str(), command);
+        Box::pin(async move {
+            match reply.await {
+                Ok(TransactionReply::AddPartitions(verdict)) => vec![verdict; count],
+                Ok(TransactionReply::VerifyPartitions(verdicts)) => verdicts,
+                Ok(other) => {
+                    unreachable!("a shard answers with the reply of the command: {other:?}")
+                }
+                Err(_) => vec![Err(TransactionError::NotAvailable); count],
+            }
+        })
+    }
+
     /// Sends everyone away who waits for a transaction; what comes from now on hears that this is not its coordinator.
-    pub fn stop_transactions(&self) {
+    pub(in crate::broker) fn stop_transactions(&self) {
         self.transactions.close();
     }
 }

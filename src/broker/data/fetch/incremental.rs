@@ -9,8 +9,9 @@ use super::sessions::{
     SessionTopic,
 };
 use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, interests, read};
-use crate::broker::partition::fetch_watch::{Watch, Watcher};
-use crate::broker::{Broker, Lookup, Step};
+use crate::broker::data::DataPlane;
+use crate::broker::partition::{Watch, Watcher};
+use crate::broker::{Lookup, Step};
 use crate::log::Isolation;
 use crate::metadata::Topic;
 use crate::types::{Offset, TopicId};
@@ -23,9 +24,8 @@ pub(crate) struct SessionFetched {
     pub(crate) partitions: Vec<(SessionPartition, Result<Fetched, FetchError>)>,
 }
 
-impl Broker {
-    /// Reads the partitions of `session` within the limits of `request`, whose own are ignored.
-    pub(crate) fn fetch_in_session(
+impl DataPlane {
+    pub(in crate::broker) fn fetch_in_session(
         self: &Arc<Self>,
         mut session: SessionFetch,
         request: Fetch,
@@ -35,15 +35,15 @@ impl Broker {
         if attempt.is_final(&request) {
             return Step::Now(self.finish_session(session, &request, self.counted(attempt)));
         }
-        let broker = Arc::clone(self);
+        let this = Arc::clone(self);
         Step::later(async move {
-            let (request, attempt) = broker.fetch_later(request, attempt, Some(&mut session)).await;
-            broker.finish_session(session, &request, broker.counted(attempt))
+            let (request, attempt) = this.fetch_later(request, attempt, Some(&mut session)).await;
+            this.finish_session(session, &request, this.counted(attempt))
         })
     }
 
     /// `limits` with the partitions that `session` has to read now.
-    pub(in crate::broker) fn request_of(&self, session: &SessionFetch, limits: &Fetch) -> Fetch {
+    pub(super) fn request_of(&self, session: &SessionFetch, limits: &Fetch) -> Fetch {
         let image = self.metadata.image();
         let mut partitions = Vec::with_capacity(session.partitions.len());
         for run in session.partitions.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {

@@ -4,6 +4,7 @@
 //! `in_session` reads for a fetch session, which `watch` tells of changes.
 
 mod incremental;
+mod metrics;
 mod plan;
 mod read;
 pub mod sessions;
@@ -19,11 +20,10 @@ pub use self::plan::{
 pub(in crate::broker) use self::read::read_failed;
 use self::read::{Attempt, Depth};
 use self::sessions::SessionFetch;
-use super::metrics as tally;
-use super::metrics::FetchWaiting;
-use crate::broker::Broker;
-pub use crate::broker::partition::delayed_fetch::{FetchInterests, FetchWait, Gain};
-pub(in crate::broker) use crate::broker::partition::fetch_watch::{Changes, Watch, Watcher};
+
+use self::metrics::FetchWaiting;
+use super::DataPlane;
+use crate::broker::partition::{FetchInterests, FetchWait};
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::{Step, off_thread};
 use crate::log::{AbortedTransaction, Isolation, Slice};
@@ -86,17 +86,14 @@ pub struct Fetched {
 /// Answers in the order of the request.
 pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;
 
-impl Broker {
-    /// Reads; waits for more if there is too little. Dropping the future ends the wait.
-    pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
+impl DataPlane {
+    pub(in crate::broker) fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) || request.partitions.is_empty() {
             return Step::Now(self.counted(attempt));
         }
-        let broker = Arc::clone(self);
-        Step::later(
-            async move { broker.counted(broker.fetch_later(request, attempt, None).await.1) },
-        )
+        let this = Arc::clone(self);
+        Step::later(async move { this.counted(this.fetch_later(request, attempt, None).await.1) })
     }
 
     fn first_attempt(&self, request: &Fetch) -> Attempt {
@@ -105,7 +102,7 @@ impl Broker {
     }
 
     fn counted(&self, attempt: Attempt) -> FetchedPartitions {
-        tally::fetched(&self.metrics, &attempt.answers);
+        metrics::fetched(&self.metrics, &attempt.answers);
         attempt.answers
     }
 
@@ -152,10 +149,10 @@ impl Broker {
 
     /// Completes `wait` from now, or earlier under memory pressure.
     fn wait_ends(&self, wait: Duration) -> impl Future<Output = ()> + Send {
-        let deadline = tokio::time::sleep(wait);
+        let deadline = self.env.clock.sleep(wait);
         async move {
             let pressure = async {
-                tokio::time::sleep(WAIT_UNDER_PRESSURE).await;
+                self.env.clock.sleep(WAIT_UNDER_PRESSURE).await;
                 self.budget.wanted().await;
             };
             tokio::select! {

@@ -18,7 +18,7 @@ const CACHED_READS_MAX: usize = 16;
 
 /// Where a pass may look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::broker) enum Depth {
+pub(super) enum Depth {
     /// Memory alone; never blocks.
     Memory,
     /// Memory, and of the files what the page cache has; never blocks.
@@ -29,21 +29,26 @@ pub(in crate::broker) enum Depth {
 
 /// What a pass found.
 #[derive(Debug)]
-pub(in crate::broker) struct Attempt {
+pub(super) struct Attempt {
     /// In the order of the request; after a partition that needs files only what was read before it.
-    pub(in crate::broker) answers: FetchedPartitions,
+    pub(super) answers: FetchedPartitions,
     /// Bytes of all records.
-    pub(in crate::broker) bytes: usize,
+    pub(super) bytes: usize,
     /// An error, a diverging epoch, records of a closed segment: nothing to wait for.
     immediate: bool,
     whole: bool,
 }
 
-/// The partition's answer lies in files.
-struct NeedsFiles;
+/// The outcome of reading one partition.
+enum PartitionRead {
+    Fetched(Fetched),
+    Failed(FetchError),
+    /// The read would block on files, which this attempt may not do.
+    NeedsFiles,
+}
 
 /// Reads partition after partition.
-pub(in crate::broker) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
+pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
     let mut allowance = Allowance::new(request.bytes_max);
     let answers = Vec::with_capacity(request.partitions.len());
     let mut attempt = Attempt { answers, bytes: 0, immediate: false, whole: true };
@@ -51,9 +56,13 @@ pub(in crate::broker) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
     for asked in &request.partitions {
         let is_long = depth == Depth::Cached && from_files == CACHED_READS_MAX;
         let depth = if is_long { Depth::Memory } else { depth };
-        let Ok(answer) = read_partition(request, asked, &allowance, depth) else {
-            attempt.whole = false;
-            return attempt;
+        let answer = match read_partition(request, asked, &allowance, depth) {
+            PartitionRead::Fetched(fetched) => Ok(fetched),
+            PartitionRead::Failed(error) => Err(error),
+            PartitionRead::NeedsFiles => {
+                attempt.whole = false;
+                return attempt;
+            }
         };
         if let Ok(fetched) = &answer {
             allowance.took(fetched.records.len);
@@ -89,26 +98,24 @@ fn is_behind(asked: &FetchPartition, isolation: Isolation) -> bool {
 
 impl Attempt {
     /// True if this is the result of the fetch.
-    pub(in crate::broker) fn is_final(&self, request: &Fetch) -> bool {
+    pub(super) fn is_final(&self, request: &Fetch) -> bool {
         self.whole && self.satisfies(request)
     }
 
     /// False if files must be asked first.
-    pub(in crate::broker) fn is_whole(&self) -> bool {
+    pub(super) fn is_whole(&self) -> bool {
         self.whole
     }
 
     /// True if there is nothing to wait for.
-    pub(in crate::broker) fn satisfies(&self, request: &Fetch) -> bool {
+    pub(super) fn satisfies(&self, request: &Fetch) -> bool {
         self.immediate
             || request.wait.is_zero()
             || self.bytes >= request.bytes_min.min(request.bytes_max)
     }
-}
 
-impl Attempt {
     /// True if a partition shows more by now, or is gone: another pass will find something else.
-    pub(in crate::broker) fn is_outdated(&self, request: &Fetch) -> bool {
+    pub(super) fn is_outdated(&self, request: &Fetch) -> bool {
         let changed = |(asked, answer): (&FetchPartition, &Result<Fetched, FetchError>)| {
             answer.as_ref().map_or(true, |fetched| has_changed(asked, fetched))
         };
@@ -117,7 +124,7 @@ impl Attempt {
 }
 
 /// True if reading the partition again would not give `since`.
-pub(in crate::broker) fn has_changed(asked: &FetchPartition, since: &Fetched) -> bool {
+pub(super) fn has_changed(asked: &FetchPartition, since: &Fetched) -> bool {
     match &asked.partition {
         Lookup::Open(partition) => has_moved(partition, since),
         // The request goes on calling it closed when somebody else has opened it.
@@ -139,14 +146,12 @@ fn has_moved(partition: &Partition, since: &Fetched) -> bool {
         || partition.directory().is_offline()
 }
 
-type Answer = Result<Result<Fetched, FetchError>, NeedsFiles>;
-
 fn read_partition(
     request: &Fetch,
     asked: &FetchPartition,
     allowance: &Allowance,
     depth: Depth,
-) -> Answer {
+) -> PartitionRead {
     let readable = match &asked.partition {
         Lookup::Open(partition) => {
             return read_open(partition, request, asked, allowance, depth);
@@ -156,12 +161,15 @@ fn read_partition(
     };
     match (readable, depth) {
         (Readable::Open(partition), _) => read_open(&partition, request, asked, allowance, depth),
-        (Readable::Unwritten(epoch), _) => Ok(read_unwritten(request, asked, epoch)),
-        (Readable::OnDisk, _) if asked.partition.lacks_leader() => Ok(Err(FetchError::NOT_LEADER)),
-        (Readable::OnDisk, Depth::Memory | Depth::Cached) => Err(NeedsFiles),
+        (Readable::Unwritten(epoch), _) => read_unwritten(request, asked, epoch)
+            .map_or_else(PartitionRead::Failed, PartitionRead::Fetched),
+        (Readable::OnDisk, _) if asked.partition.lacks_leader() => {
+            PartitionRead::Failed(FetchError::NOT_LEADER)
+        }
+        (Readable::OnDisk, Depth::Memory | Depth::Cached) => PartitionRead::NeedsFiles,
         // It was tried to open it just before.
-        (Readable::OnDisk, Depth::Files) => Ok(Err(FetchError::Storage)),
-        (Readable::Removed, _) => Ok(Err(FetchError::UnknownPartition)),
+        (Readable::OnDisk, Depth::Files) => PartitionRead::Failed(FetchError::Storage),
+        (Readable::Removed, _) => PartitionRead::Failed(FetchError::UnknownPartition),
     }
 }
 
@@ -171,11 +179,11 @@ fn read_open(
     asked: &FetchPartition,
     allowance: &Allowance,
     depth: Depth,
-) -> Answer {
+) -> PartitionRead {
     let ends = partition.ends();
     let mut fetched = match check(partition, request.reader, asked, &ends) {
         Ok(fetched) => fetched,
-        Err(error) => return Ok(Err(error)),
+        Err(error) => return PartitionRead::Failed(error),
     };
     if request.isolation == Isolation::ReadCommitted {
         fetched.aborted = Some(Vec::new());
@@ -183,7 +191,7 @@ fn read_open(
     let end = ends.visible(request.isolation);
     let limit = allowance.limit(asked.bytes_max, end);
     let (Some(limit), None, true) = (limit, fetched.diverging, asked.offset < end) else {
-        return Ok(Ok(fetched));
+        return PartitionRead::Fetched(fetched);
     };
     let read = read_records(&ends, asked.offset, limit, depth);
     if matches!(depth, Depth::Files) {
@@ -191,17 +199,17 @@ fn read_open(
     }
     match read {
         Ok(Some(records)) => fetched.records = records,
-        Ok(None) => return Err(NeedsFiles),
-        Err(error) => return Ok(Err(read_failed(partition, error))),
+        Ok(None) => return PartitionRead::NeedsFiles,
+        Err(error) => return PartitionRead::Failed(read_failed(partition, error)),
     }
     if fetched.aborted.is_some() && fetched.records.len > 0 {
         match list_aborted(&ends, asked.offset, fetched.records.len, end, depth) {
             Ok(Some(aborted)) => fetched.aborted = Some(aborted),
-            Ok(None) => return Err(NeedsFiles),
-            Err(error) => return Ok(Err(read_failed(partition, error.into()))),
+            Ok(None) => return PartitionRead::NeedsFiles,
+            Err(error) => return PartitionRead::Failed(read_failed(partition, error.into())),
         }
     }
-    Ok(Ok(fetched))
+    PartitionRead::Fetched(fetched)
 }
 
 /// An empty log.

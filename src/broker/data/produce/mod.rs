@@ -7,7 +7,7 @@
 //! What is looked at in which order is Kafka's (`KafkaApis.handleProduceRequest`, `ReplicaManager.handleProduceAppend`): partition ·
 //! form of the batch · transaction · acks · internal topic · the batch in itself (`log/check`) · its producer.
 
-pub(in crate::broker) mod verification;
+mod verification;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -15,11 +15,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::metrics as tally;
 use super::metrics::Waiting;
-use crate::broker::Broker;
-use crate::broker::partition::sync_waiter::SyncWait;
-use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed};
+use super::{DataPlane, metrics};
+use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWait};
 use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::step::{Step, off_thread};
 use crate::coordinator::TransactionalId;
@@ -77,9 +75,9 @@ pub struct ProduceBatch {
     /// The `records` field; empty if null.
     pub records: Bytes,
     /// What lets it in if it belongs to a transaction, or why it may not come in.
-    pub(in crate::broker) admission: Result<Admission, TransactionError>,
+    admission: Result<Admission, TransactionError>,
     /// The header of a batch that belongs to the transaction of the request.
-    pub(in crate::broker) transactional: Option<BatchHeader>,
+    transactional: Option<BatchHeader>,
     is_of_internal_topic: bool,
 }
 
@@ -155,9 +153,8 @@ pub enum ProduceError {
 /// What became of each batch, in the order of the request.
 pub type Produced = Vec<Result<Appended, ProduceError>>;
 
-impl Broker {
-    /// Appends batches to their partitions.
-    pub fn produce(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
+impl DataPlane {
+    pub(in crate::broker) fn produce(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
         match request.transaction.take() {
             None => self.produce_admitted(request),
             Some(transaction) => self.produce_in_transaction(request, transaction),
@@ -165,12 +162,9 @@ impl Broker {
     }
 
     /// Appends batches that have joined their transaction if they belong to one.
-    pub(in crate::broker) fn produce_admitted(
-        self: &Arc<Self>,
-        request: Produce,
-    ) -> Step<Produced> {
+    fn produce_admitted(self: &Arc<Self>, request: Produce) -> Step<Produced> {
         let now = Now { wall: self.env.clock.wall(), monotonic: self.env.clock.monotonic() };
-        let watch = self.stalls.begin(now.monotonic, env::voluntary_switches);
+        let probe = self.stalls.begin(now.monotonic, env::voluntary_switches);
         let mut appends = Vec::with_capacity(request.batches.len());
         let mut listed = ListedRecordErrors::default();
         for (number, batch) in request.batches.iter().enumerate() {
@@ -182,7 +176,7 @@ impl Broker {
             }
         }
         let ended = self.env.clock.monotonic();
-        if self.stalls.end(&watch, ended, env::voluntary_switches) {
+        if self.stalls.end(&probe, ended, env::voluntary_switches) {
             for append in appends.iter().flatten() {
                 append.partition.directory().note_stall(ended);
             }
@@ -198,7 +192,7 @@ impl Broker {
     ) -> Step<Produced> {
         let rest = request.batches[appends.len()..].iter().map(|batch| &batch.partition);
         let unprepared: Vec<_> = rest.filter(|lookup| is_unprepared(lookup)).cloned().collect();
-        let together = (unprepared.len() > 1).then(|| Arc::clone(&self.partitions));
+        let partitions = Arc::clone(&self.partitions);
         let append_rest = move || {
             let now = self.env.clock.wall();
             let rest = &request.batches[appends.len()..];
@@ -208,16 +202,14 @@ impl Broker {
             self.reply(&request, appends)
         };
         Step::serial(async move {
-            if let Some(partitions) = together {
-                partitions.prepare_together(unprepared).await;
-            }
+            partitions.prepare_together(unprepared).await;
             off_thread(append_rest).await
         })
     }
 
     /// Queues the syncs that the appends call for and answers at once or when the disk has what must be there.
-    fn reply(&self, request: &Produce, appends: Vec<AppendResult>) -> Step<Produced> {
-        let mut tally = tally::Appends::default();
+    fn reply(self: &Arc<Self>, request: &Produce, appends: Vec<AppendResult>) -> Step<Produced> {
+        let mut tally = metrics::Appends::default();
         for (batch, append) in request.batches.iter().zip(&appends) {
             tally.add(batch.records.len(), append.as_ref().ok().map(|append| &append.appended));
         }
@@ -237,11 +229,11 @@ impl Broker {
         for append in appends.iter().flatten().filter(|append| is_held(append, acks)) {
             append.partition.hold_until_synced(append.appended.end_offset, &wait);
         }
-        let (metrics, timeout) = (Arc::clone(&self.metrics), request.timeout);
+        let (this, timeout) = (Arc::clone(self), request.timeout);
         Step::later(async move {
-            let _waiting = Waiting::begin(&metrics.acks_waiting);
+            let _waiting = Waiting::begin(&this.metrics.acks_waiting);
             // What the time-out leaves unsynced shows in the partitions.
-            let _ = tokio::time::timeout(timeout, wait.settled()).await;
+            let _ = this.env.clock.timeout(timeout, wait.settled()).await;
             appends.into_iter().map(|append| settle(append?, acks)).collect()
         })
     }

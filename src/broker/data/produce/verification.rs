@@ -8,15 +8,11 @@
 
 use std::sync::Arc;
 
-use crate::broker::coordinators::transactions::Broker;
-use crate::broker::data::produce::{
-    Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
-};
+use super::{Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced};
+use crate::broker::data::DataPlane;
 use crate::broker::registry::Lookup;
 use crate::broker::step::{BoxFuture, Step, off_thread};
-use crate::coordinator::transactions::{
-    Partitions, TransactionCommand, TransactionError, TransactionReply,
-};
+use crate::coordinator::transactions::{Partitions, TransactionError};
 use crate::log::batch::BatchHeader;
 use crate::log::{Admission, JoinGuard, StaleEpoch, check_form};
 use crate::types::{ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion};
@@ -41,9 +37,9 @@ struct Join {
     guard: JoinGuard,
 }
 
-impl Broker {
+impl DataPlane {
     /// Has partitions join the transaction as far as they must, then appends.
-    pub(in crate::broker) fn produce_in_transaction(
+    pub(super) fn produce_in_transaction(
         self: &Arc<Self>,
         mut request: Produce,
         transaction: ProduceTransaction,
@@ -62,7 +58,7 @@ impl Broker {
             Lookup::Unknown => None,
         });
         self.partitions.orphaned_transactions.revive(producer.id, written);
-        let verifies = self.in_force.get().transaction_partition_verification_enable;
+        let verifies = self.dynamic_config.get().transaction_partition_verification_enable;
         if transaction.version == TransactionVersion::V1 && !verifies {
             let admit = |batch: &mut ProduceBatch| batch.admission = Ok(Admission::Unverified);
             request.batches.iter_mut().for_each(admit);
@@ -73,10 +69,10 @@ impl Broker {
         if !request.batches.iter().any(|batch| is_closed(batch) && batch.transactional.is_some()) {
             return self.join_and_append(request, writer);
         }
-        let broker = Arc::clone(self);
+        let this = Arc::clone(self);
         Step::serial(async move {
             let request = off_thread(move || with_open_partitions(request)).await;
-            broker.join_and_append(request, writer)
+            this.join_and_append(request, writer)
         })
     }
 
@@ -85,10 +81,10 @@ impl Broker {
         if joins.is_empty() {
             return self.produce_admitted(request);
         }
-        let broker = Arc::clone(self);
+        let this = Arc::clone(self);
         Step::serial(async move {
-            broker.join(&mut request.batches, &writer, joins).await;
-            broker.produce_admitted(request)
+            this.join(&mut request.batches, &writer, joins).await;
+            this.produce_admitted(request)
         })
     }
 
@@ -111,7 +107,7 @@ impl Broker {
             let is_busy = verdicts.contains(&Err(TransactionError::ConcurrentTransactions))
                 && waited < self.settings.add_partitions_to_txn_retry_backoff_max;
             if is_busy {
-                tokio::time::sleep(self.settings.add_partitions_to_txn_retry_backoff).await;
+                self.env.clock.sleep(self.settings.add_partitions_to_txn_retry_backoff).await;
             }
             let again = begin_joins(batches, writer, clock.wall());
             // The transaction before ended while the coordinator had this one wait: its marker has voided the guards.
@@ -129,34 +125,11 @@ impl Broker {
         writer: &Writer,
         joins: &[Join],
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        self.join_partitions(Partitions {
+        self.coordinators.join_partitions(Partitions {
             id: writer.transaction.id.clone(),
             producer: writer.producer,
             partitions: joins.iter().map(|join| join.partition.clone()).collect(),
             version: writer.transaction.version,
-        })
-    }
-
-    /// As [`Broker::join_transaction`], with a verdict for each partition: in version 1 each stands for itself.
-    pub(in crate::broker) fn join_partitions(
-        self: &Arc<Self>,
-        asked: Partitions,
-    ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        let (id, count) = (asked.id.clone(), asked.partitions.len());
-        let command = match asked.version {
-            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(asked),
-            TransactionVersion::V2 => TransactionCommand::AddPartitions(asked),
-        };
-        let reply = self.transaction_call(id.as_str(), command);
-        Box::pin(async move {
-            match reply.await {
-                Ok(TransactionReply::AddPartitions(verdict)) => vec![verdict; count],
-                Ok(TransactionReply::VerifyPartitions(verdicts)) => verdicts,
-                Ok(other) => {
-                    unreachable!("a shard answers with the reply of the command: {other:?}")
-                }
-                Err(_) => vec![Err(TransactionError::NotAvailable); count],
-            }
         })
     }
 }

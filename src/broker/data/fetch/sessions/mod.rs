@@ -22,7 +22,8 @@ use parking_lot::Mutex;
 
 use self::cache::SessionCache;
 use self::session::Session;
-use super::{Changes, Reader, Watch, Watcher};
+use super::plan::Reader;
+use crate::broker::partition::{Changes, Watch, Watcher};
 use crate::env::{ByteBudget, BytePermit, Pool, Random};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -155,7 +156,7 @@ impl Readings for Unwatched {
 /// All sessions of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
-    cache: Mutex<SessionCache>,
+    cache: Arc<Mutex<SessionCache>>,
     pool: Arc<ByteBudget>,
     /// For the partitions that a fetch reads without its request naming them.
     reads: Arc<ByteBudget>,
@@ -227,9 +228,18 @@ impl FetchSessions {
     /// As [`FetchSessions::new`], counted against `budget`.
     pub(in crate::broker) fn within(slots: usize, budget: &ByteBudget) -> Self {
         Self {
-            cache: Mutex::new(SessionCache::new(slots)),
+            cache: Arc::new(Mutex::new(SessionCache::new(slots))),
             pool: budget.pool(Pool::FetchSessions),
             reads: budget.pool(Pool::DecodedRequests),
+        }
+    }
+
+    /// Returns another handle to the same sessions.
+    pub(in crate::broker) fn share(&self) -> Self {
+        Self {
+            cache: Arc::clone(&self.cache),
+            pool: Arc::clone(&self.pool),
+            reads: Arc::clone(&self.reads),
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::{
     Answer, Conditions, MustSend, Readings, SessionAsk, SessionPartition, SessionTopic, next_epoch,
 };
-use crate::broker::data::fetch::{Changes, Watch, Watcher};
+use crate::broker::partition::{Changes, Watch, Watcher};
 use crate::env::BytePermit;
 use crate::types::{Offset, TopicId};
 

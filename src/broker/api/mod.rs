@@ -1,0 +1,41 @@
+//! The methods of [`Broker`] that front ends call, and their documentation. Each one forwards to the
+//! method of the same name on the component that holds the logic.
+
+mod admin;
+mod coordinators;
+mod data;
+
+use std::sync::Arc;
+
+use super::{Broker, Lookup};
+use crate::log::ProducerMemory;
+use crate::types::{PartitionIndex, TopicId};
+
+impl Broker {
+    /// Looks up a partition by topic name.
+    pub fn find_by_name(&self, topic: &str, partition: PartitionIndex) -> Lookup {
+        self.partitions.find_by_name(topic, partition)
+    }
+
+    /// Looks up a partition by topic id.
+    pub fn find_by_id(&self, topic: TopicId, partition: PartitionIndex) -> Lookup {
+        self.partitions.find_by_id(topic, partition)
+    }
+
+    /// Applies the current metadata image to the dynamic config and the partitions. Call it after
+    /// topics were deleted or configs changed; new topics and partitions need no call. Blocks.
+    pub fn apply_image(&self) {
+        self.background.apply_image();
+    }
+
+    /// Runs the scheduled jobs that are due. Once shutdown has been requested, the remaining jobs are
+    /// left to the shutdown and the next startup. Blocks.
+    pub fn run_due_jobs(&self) {
+        self.background.run_due_jobs();
+    }
+
+    /// Returns the memory accounting of producer state.
+    pub(crate) fn producer_memory(&self) -> &Arc<ProducerMemory> {
+        self.partitions.producer_memory()
+    }
+}

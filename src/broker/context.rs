@@ -1,0 +1,27 @@
+//! The shared services from which the broker's components are built.
+
+use std::sync::Arc;
+
+use super::dynamic_config::SettingsInForce;
+use super::registry::PartitionRegistry;
+use super::scheduler::Agenda;
+use crate::config::BrokerSettings;
+use crate::env::{ByteBudget, Env, Shutdown};
+use crate::metadata::MetadataStore;
+use crate::observe::{Health, Metrics};
+
+/// Handles to the shared services. It is passed to constructors only: each component keeps just the
+/// handles that it uses, so its fields show its dependencies.
+#[derive(Clone, Debug)]
+pub(super) struct Context {
+    pub(super) env: Env,
+    pub(super) settings: Arc<BrokerSettings>,
+    pub(super) dynamic_config: Arc<SettingsInForce>,
+    pub(super) metadata: Arc<MetadataStore>,
+    pub(super) partitions: Arc<PartitionRegistry>,
+    pub(super) scheduler: Arc<Agenda>,
+    pub(super) budget: Arc<ByteBudget>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) health: Arc<Health>,
+    pub(super) shutdown: Shutdown,
+}

@@ -1,0 +1,18 @@
+//! The names of the internal topics (Kafka's `Topic`). Their configs are in `admin::topics`.
+
+/// The topic that stores groups and committed offsets.
+pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+
+/// The topic that stores the state of transactional ids.
+pub const TRANSACTION_STATE: &str = "__transaction_state";
+
+/// The topic that stores the state of share groups.
+pub(super) const SHARE_GROUP_STATE: &str = "__share_group_state";
+
+/// The metadata log. Clients never see it as a topic, and cannot create a topic of this name.
+pub(super) const CLUSTER_METADATA: &str = "__cluster_metadata";
+
+/// Returns true for the topics of the group, transaction and share coordinators.
+pub fn is_internal(name: &str) -> bool {
+    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
+}

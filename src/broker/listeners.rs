@@ -1,0 +1,105 @@
+//! Turns the events of partitions and log directories into work for the sync threads, the scheduler
+//! and, through the scheduler, the cleaner. This is the only path from those layers to the ones above.
+
+use std::sync::Arc;
+
+use super::log_dir::{DataDirectory, DirectoryEvent, DirectoryListener};
+use super::partition::{Partition, PartitionEvent, PartitionListener};
+use super::scheduler::{Agenda, Job};
+use super::sync::SyncThreads;
+use crate::config::Durability;
+
+/// A log without appends for one to two intervals releases its file descriptors and tail cache.
+const IDLE_CHECK_INTERVAL_MS: i64 = 10_000;
+
+/// Delay before the entries of a deleted topic are purged from the checkpoints, so that a series of
+/// deletions shares one rewrite. A new topic of the same name does not wait for it.
+const PURGE_DELAY_MS: i64 = 500;
+
+/// The listener of all partitions.
+#[derive(Debug)]
+pub(super) struct PartitionEventHandler {
+    pub(super) scheduler: Arc<Agenda>,
+    pub(super) sync_threads: Arc<SyncThreads>,
+}
+
+impl PartitionListener for PartitionEventHandler {
+    fn on_event(&self, partition: &Partition, event: PartitionEvent) {
+        match event {
+            PartitionEvent::Appended => self.schedule_sync(partition),
+            PartitionEvent::SyncRequested => self.queue_sync(partition),
+            PartitionEvent::Rolled | PartitionEvent::CleaningCheckRequested => {
+                self.schedule_cleaning_check(partition);
+            }
+            PartitionEvent::Synced | PartitionEvent::LastStableOffsetAdvanced => {
+                if partition.cleaning().take_waits_for_settled() {
+                    self.schedule_cleaning_check(partition);
+                }
+            }
+            PartitionEvent::RetentionUnblocked => {
+                self.scheduler.plan(0, Job::RetentionOf(partition.downgrade()));
+            }
+            PartitionEvent::Active { descriptors } => {
+                let key = partition.open_logs_key();
+                partition.directory().open_logs().add(key, partition.downgrade(), descriptors);
+            }
+            PartitionEvent::Idle => {
+                partition.directory().open_logs().remove(partition.open_logs_key());
+            }
+            PartitionEvent::OutOfDescriptors => self.scheduler.plan(0, Job::CloseIdleLogs),
+        }
+    }
+}
+
+impl PartitionEventHandler {
+    /// Schedules the sync that `flush.ms` or interval durability requires, counted from the first
+    /// unsynced append.
+    fn schedule_sync(&self, partition: &Partition) {
+        let settings = &partition.topic().policy().settings;
+        let interval_ms = match settings.durability {
+            Durability::Interval { every, .. } => {
+                i64::try_from(every.as_millis()).unwrap_or(i64::MAX)
+            }
+            Durability::Fsync | Durability::Os => i64::MAX,
+        };
+        let delay_ms = settings.flush_ms.min(interval_ms);
+        if delay_ms < i64::MAX {
+            self.scheduler.plan(delay_ms.max(0), Job::Sync(partition.downgrade()));
+        }
+    }
+
+    fn queue_sync(&self, partition: &Partition) {
+        let queued = partition.to_arc();
+        self.sync_threads.of(partition.directory().id()).push(partition.sync_lane(), queued);
+    }
+
+    /// Does nothing if the topic is not compacted or a check is already pending.
+    fn schedule_cleaning_check(&self, partition: &Partition) {
+        let is_compacted = partition.topic().policy().settings.cleanup_policy.compact;
+        if is_compacted && partition.cleaning().plan() {
+            self.scheduler.plan(0, Job::ConsiderCleaning(partition.downgrade()));
+        }
+    }
+}
+
+/// The listener of all log directories.
+#[derive(Debug)]
+pub(super) struct DirectoryEventHandler {
+    pub(super) scheduler: Arc<Agenda>,
+    /// Delay between the first change of an offset and the checkpoint that stores it.
+    pub(super) checkpoint_interval_ms: i64,
+}
+
+impl DirectoryListener for DirectoryEventHandler {
+    fn on_event(&self, directory: &Arc<DataDirectory>, event: DirectoryEvent) {
+        let directory = Arc::downgrade(directory);
+        let (delay_ms, job) = match event {
+            DirectoryEvent::OffsetsChanged => {
+                (self.checkpoint_interval_ms, Job::Checkpoint(directory))
+            }
+            DirectoryEvent::HasStaleEntries => (PURGE_DELAY_MS, Job::PurgeCheckpoints(directory)),
+            DirectoryEvent::Active => (IDLE_CHECK_INTERVAL_MS, Job::Rest(directory)),
+        };
+        self.scheduler.plan(delay_ms, job);
+    }
+}

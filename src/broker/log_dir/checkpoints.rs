@@ -1,0 +1,192 @@
+//! The offset checkpoints of a log directory: the entries read at startup, the entries of future
+//! logs, and writing the files. The registry collects the current values.
+
+use super::{DataDirectory, DirectoryEvent};
+use crate::env::is_no_room;
+use crate::log::{Evidence, LogStartCheckpoint, StartMode};
+use crate::storage::{Checkpoint, LogDirectory, OffsetCheckpoint, OpenDirectoryError};
+use crate::types::{Offset, TopicId, TopicPartition};
+use parking_lot::MutexGuard;
+use std::io;
+use std::sync::Arc;
+
+/// All of a directory. The cleaner and the mover write theirs as well. Recovery points come last, so that syncs under way reach
+/// the interim snapshots meanwhile.
+pub(in crate::broker) const CHECKPOINTS: [Checkpoint; 4] = [
+    Checkpoint::LogStart,
+    Checkpoint::HighWatermark,
+    Checkpoint::Cleaner,
+    Checkpoint::RecoveryPoint,
+];
+
+/// What the checkpoints of a directory say of a copy that is made in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Incoming {
+    pub recovery_point: Offset,
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+    pub cleaned_to: Option<Offset>,
+}
+
+impl Incoming {
+    /// Its value in a checkpoint; `None` where the file has no entry for it.
+    pub fn value(&self, kind: Checkpoint) -> Option<Offset> {
+        match kind {
+            Checkpoint::RecoveryPoint => Some(self.recovery_point),
+            Checkpoint::LogStart => Some(self.log_start).filter(|start| *start > Offset::ZERO),
+            Checkpoint::HighWatermark => Some(self.high_watermark),
+            Checkpoint::Cleaner => self.cleaned_to,
+        }
+    }
+}
+
+impl DataDirectory {
+    /// How the log of `partition` must be opened.
+    pub fn start_mode(&self, partition: &TopicPartition) -> StartMode {
+        if self.needs_recovery() {
+            let recovery_point =
+                self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
+            StartMode::Unclean { recovery_point }
+        } else {
+            StartMode::Clean
+        }
+    }
+
+    /// What tells damage in the log of `partition` from a torn tail.
+    pub(in crate::broker) fn evidence(&self, partition: &TopicPartition) -> Evidence {
+        let synced_to =
+            self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
+        Evidence { synced_to, cache_survived: self.cache_survived }
+    }
+
+    /// Was there one that says where logs start?
+    pub fn log_start_checkpoint(&self) -> LogStartCheckpoint {
+        self.log_start_checkpoint
+    }
+
+    /// What a checkpoint said at the start, including entries of topics that were deleted.
+    pub fn checkpoint_at_start(&self, kind: Checkpoint) -> &OffsetCheckpoint {
+        match kind {
+            Checkpoint::RecoveryPoint => &self.recovery_points,
+            Checkpoint::LogStart => &self.log_starts,
+            Checkpoint::HighWatermark => &self.high_watermarks,
+            Checkpoint::Cleaner => &self.cleaned,
+        }
+    }
+
+    /// A partition's checkpoint entry as read at startup, unless it belongs to a deleted topic.
+    pub(crate) fn checkpoint_entry(
+        &self,
+        kind: Checkpoint,
+        partition: &TopicPartition,
+    ) -> Option<Offset> {
+        let entry = self.checkpoint_at_start(kind).get(partition).copied();
+        entry.filter(|_| !self.stale.is_hidden(partition))
+    }
+
+    /// The highest offset in a partition's checkpoint entries at startup.
+    pub(in crate::broker) fn known_end(&self, partition: &TopicPartition) -> Offset {
+        let entries = CHECKPOINTS.iter().filter_map(|kind| self.checkpoint_entry(*kind, partition));
+        entries.max().unwrap_or(Offset::ZERO)
+    }
+
+    /// True if this partition of this very topic is known to have had a log here.
+    pub(in crate::broker) fn had_log(&self, partition: &TopicPartition, topic: TopicId) -> bool {
+        match self.manifest.topic_of(partition) {
+            Some(recorded) => recorded == topic,
+            None => self.known_end(partition) > Offset::ZERO,
+        }
+    }
+
+    /// True if, in addition, its recovery point was above 0 at startup.
+    pub(in crate::broker) fn had_synced_records(
+        &self,
+        partition: &TopicPartition,
+        topic: TopicId,
+    ) -> bool {
+        self.checkpoint_entry(Checkpoint::RecoveryPoint, partition) > Some(Offset::ZERO)
+            && self.had_log(partition, topic)
+    }
+
+    /// The checkpoint entries under this name no longer apply; schedules their removal from disk.
+    pub(in crate::broker) fn discard_entries(self: &Arc<Self>, partition: &TopicPartition) {
+        if CHECKPOINTS.iter().any(|kind| self.checkpoint_at_start(*kind).contains_key(partition)) {
+            self.stale.hide(partition);
+        }
+        if self.stale.add(partition) {
+            self.plan_purge();
+        }
+    }
+
+    /// Schedules the removal of stale checkpoint entries.
+    pub(in crate::broker) fn plan_purge(self: &Arc<Self>) {
+        self.listener.on_event(self, DirectoryEvent::HasStaleEntries);
+    }
+
+    /// Records whose checkpoint entries these are before their directories are renamed. Otherwise a
+    /// crash could leave entries that look like the lost log of a successor. Blocks.
+    pub(in crate::broker) fn record_deleted(&self, topic: TopicId, partitions: &[TopicPartition]) {
+        let recorded = self.open_logs().retry(|| self.manifest.record(topic, partitions));
+        if let Err(error) = recorded.and_then(|()| self.manifest.sync()) {
+            tracing::warn!(directory = %self.path.display(), %error, "cannot record a deleted topic in the partition manifest; the deletion continues");
+        }
+    }
+
+    /// The next checkpoints tell of a copy.
+    pub fn expect_incoming(&self, partition: &TopicPartition, incoming: Incoming) {
+        self.incoming.lock().insert(partition.clone(), incoming);
+    }
+
+    /// The copy is the log by now, or is none any more.
+    pub fn forget_incoming(&self, partition: &TopicPartition) {
+        self.incoming.lock().remove(partition);
+    }
+
+    /// What a checkpoint says of all copies.
+    pub fn incoming(&self, kind: Checkpoint) -> Vec<(TopicPartition, Offset)> {
+        let incoming = self.incoming.lock();
+        let values = incoming.iter().map(|(name, copy)| Some((name.clone(), copy.value(kind)?)));
+        values.flatten().collect()
+    }
+
+    /// Held while the values of a checkpoint are collected and written.
+    pub fn lock_checkpoints(&self) -> MutexGuard<'_, ()> {
+        self.checkpointing.lock()
+    }
+
+    /// Writes a checkpoint durably, unless the directory is offline or closed. Blocks.
+    pub fn write_checkpoint(&self, kind: Checkpoint, offsets: &OffsetCheckpoint) -> io::Result<()> {
+        let files = self.files.lock();
+        let Some(directory) = files.as_ref() else { return Ok(()) };
+        let written = self.open_logs().retry(|| directory.write_checkpoint(kind, offsets));
+        if let Err(error) = &written {
+            // No room is no damage: the old checkpoint is still valid and only makes recovery longer.
+            if !is_no_room(error) {
+                self.fail(&format!("writing {} failed: {error}", kind.file_name()));
+            }
+        }
+        written
+    }
+}
+
+/// What a checkpoint says; `None` if it is lost. One that is damaged counts as lost, as in Kafka: logs are then recovered and
+/// cleaned from their beginning, and logs that records were deleted from tell where they start.
+pub(super) fn read_checkpoint(
+    directory: &LogDirectory,
+    kind: Checkpoint,
+) -> Result<Option<OffsetCheckpoint>, OpenDirectoryError> {
+    if !directory.has_checkpoint(kind)? {
+        return Ok(None);
+    }
+    match directory.read_checkpoint(kind) {
+        Err(error @ OpenDirectoryError::Damaged { .. }) => {
+            tracing::error!(%error, "a damaged checkpoint counts as lost");
+            // Kafka does not start with one, and starts without.
+            if let Err(error) = directory.remove_checkpoint(kind) {
+                tracing::warn!(checkpoint = kind.file_name(), %error, "the damaged checkpoint stays");
+            }
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
+}

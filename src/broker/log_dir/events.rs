@@ -1,0 +1,24 @@
+//! The events that a log directory reports, so that it does not depend on the scheduler.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use super::DataDirectory;
+
+/// A change in a log directory that requires background work. Each event is emitted once and not
+/// again until that work has started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::broker) enum DirectoryEvent {
+    /// An offset that is stored in a checkpoint has changed.
+    OffsetsChanged,
+    /// The checkpoint files contain entries of deleted topics.
+    HasStaleEntries,
+    /// A log was written or read, so it holds resources that can be released once it is idle.
+    Active,
+}
+
+/// Receives the events of all log directories.
+pub(in crate::broker) trait DirectoryListener: Debug + Send + Sync {
+    /// May be called on an async thread with a partition's lock held, so it must not block.
+    fn on_event(&self, directory: &Arc<DataDirectory>, event: DirectoryEvent);
+}

@@ -1,0 +1,94 @@
+//! Moves partition directories out of the way: those of deleted topics are renamed to `-delete` and
+//! removed, and those that the metadata does not know are renamed to `-stray` and kept.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::broker::scheduler::{Agenda, Job};
+use crate::env::Env;
+use crate::log::topic_id_in;
+use crate::metadata::Image;
+use crate::storage::{deleted_name, stray_name};
+use crate::types::TopicPartition;
+
+/// How a directory that belongs to no current partition may have come to exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::broker) enum StrayOrigin {
+    /// A crash or an error may have interrupted the deletion of its topic.
+    InterruptedDeletion,
+    /// It was present after a clean shutdown, so an operator put it there to save its data.
+    Operator,
+}
+
+/// A partition directory that belongs to no partition of the metadata image.
+#[derive(Debug)]
+pub(in crate::broker) struct UnknownDirectory<'a> {
+    pub(in crate::broker) log_dir: &'a Path,
+    pub(in crate::broker) name: &'a TopicPartition,
+    pub(in crate::broker) origin: StrayOrigin,
+}
+
+impl UnknownDirectory<'_> {
+    /// Finishes an interrupted deletion, or else keeps the directory as a stray. Returns true if the
+    /// directory was renamed. Blocks.
+    ///
+    /// Data is deleted only if the metadata log records the removal of its topic: if the metadata has
+    /// merely lost the topic, this directory may be all that is left of it.
+    pub(in crate::broker) fn set_aside(
+        &self,
+        env: &Env,
+        image: &Image,
+        scheduler: &Agenda,
+    ) -> bool {
+        let Self { log_dir, name, origin } = *self;
+        let path = log_dir.join(name.to_string());
+        let is_deleted = |id| image.topic_by_id(id).is_none() && image.removed_topics.contains(&id);
+        if origin == StrayOrigin::InterruptedDeletion
+            && topic_id_in(env.files.as_ref(), &path).ok().flatten().is_some_and(is_deleted)
+            && rename_for_deletion(env, log_dir, name, scheduler, 0, |to| {
+                env.files.rename(&path, to)
+            })
+            .is_ok()
+        {
+            tracing::info!(partition = %name, "finishing the interrupted deletion of the partition's topic");
+            return true;
+        }
+        rename_to_stray(env, log_dir, name)
+    }
+}
+
+/// Has `rename` move a partition directory to its `-delete` name, and schedules its removal after
+/// `delay_ms` if that succeeds.
+pub(super) fn rename_for_deletion(
+    env: &Env,
+    log_dir: &Path,
+    name: &TopicPartition,
+    scheduler: &Agenda,
+    delay_ms: i64,
+    rename: impl FnOnce(&Arc<Path>) -> io::Result<()>,
+) -> io::Result<()> {
+    let to: Arc<Path> = log_dir.join(deleted_name(name, env.random.uuid())).into();
+    rename(&to)?;
+    scheduler.plan(delay_ms, Job::RemoveDirectory(to.to_path_buf()));
+    Ok(())
+}
+
+/// Renames the directory of a partition that the metadata does not know, as Kafka does; true if it was renamed.
+pub(in crate::broker) fn rename_to_stray(
+    env: &Env,
+    directory: &Path,
+    name: &TopicPartition,
+) -> bool {
+    let to = stray_name(name, env.random.uuid());
+    match env.files.rename(&directory.join(name.to_string()), &directory.join(&to)) {
+        Ok(()) => {
+            tracing::warn!(partition = %name, renamed = to, "the metadata does not know this partition, set aside");
+            true
+        }
+        Err(error) => {
+            tracing::error!(partition = %name, %error, "the metadata does not know this partition, and it cannot be set aside");
+            false
+        }
+    }
+}
