@@ -1,4 +1,4 @@
-//! Options of the broker, and the configuration sources that they make.
+//! The command-line options of the broker, and the configuration sources built from them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,44 +10,44 @@ use crate::config::{
 };
 use crate::env::{self, FileSystem};
 
-/// Options of the broker.
+/// The command-line options of the broker.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BrokerArguments {
-    /// Address for clients: host:port, :port for all addresses, or Kafka's NAME://host:port[,...]
+    /// Listener address: host:port, :port for all interfaces, or Kafka's NAME://host:port[,...]
     #[arg(long, value_name = "ADDRESS")]
     pub listen: Option<String>,
-    /// Directory for the data; made if missing
+    /// Data directory (log.dirs); created if it does not exist
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Kafka's server.properties; may be a pipe, such as /dev/stdin
+    /// Kafka server.properties file; may be a pipe, such as /dev/stdin
     #[arg(long, short, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// One setting; may be repeated
+    /// Override a broker setting; may be repeated
     #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub set: Vec<(String, String)>,
-    /// Address for /metrics, /healthz and /readyz; off unless given
+    /// HTTP address for /metrics, /healthz and /readyz; disabled by default
     #[arg(long, value_name = "ADDRESS")]
     pub http: Option<String>,
 }
 
-/// Why the settings cannot be had.
+/// Why the configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum SourcesError {
     /// The properties file cannot be read.
-    #[error("the configuration file {} cannot be read: {reason}", .path.display())]
+    #[error("cannot read the configuration file {}: {reason}", .path.display())]
     File {
-        /// Which.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
-    /// Something in them is wrong.
+    /// A setting is invalid.
     #[error(transparent)]
     Settings(#[from] LoadError),
 }
 
 impl BrokerArguments {
-    /// The settings that these options, the environment and the properties file give.
+    /// Loads the settings from these options, the environment and the properties file.
     pub fn load(&self, files: &dyn FileSystem) -> Result<Loaded, SourcesError> {
         let file = self.config.as_deref().map(|path| read(files, path)).transpose()?;
         let (flags, variables) = (self.flags(), env::variables());
@@ -57,7 +57,7 @@ impl BrokerArguments {
         Ok(load_with_host_name(&sources, &canonical)?)
     }
 
-    /// The options as settings; `--set` goes last and so decides.
+    /// The options as settings. `--set` comes last and so takes precedence.
     fn flags(&self) -> Vec<(String, String)> {
         let own = [
             ("listeners", self.listen.as_deref().map(listener)),
@@ -69,7 +69,7 @@ impl BrokerArguments {
     }
 }
 
-/// An address without a name is the listener PLAINTEXT.
+/// An address without a listener name uses the name `PLAINTEXT`.
 fn listener(address: &str) -> String {
     if address.contains("://") { address.to_owned() } else { format!("PLAINTEXT://{address}") }
 }
@@ -87,7 +87,7 @@ fn read(files: &dyn FileSystem, path: &Path) -> Result<PropertiesFile, SourcesEr
     let unreadable =
         |e: io::Error| SourcesError::File { path: path.to_owned(), reason: e.to_string() };
     let missing =
-        || SourcesError::File { path: path.to_owned(), reason: "there is no such file".to_owned() };
+        || SourcesError::File { path: path.to_owned(), reason: "no such file".to_owned() };
     let bytes = files.read_stream(path, FILE_BYTES_MAX).map_err(unreadable)?.ok_or_else(missing)?;
     Ok(PropertiesFile { path: path.to_owned(), bytes })
 }

@@ -1,4 +1,4 @@
-//! The whole command line. [`Arguments`] and [`Command`] are released types that cannot gain a
+//! The complete command line. [`Arguments`] and [`Command`] are released types that cannot gain a
 //! field or a variant, so newer commands are added around them.
 
 use std::io::Write;
@@ -12,17 +12,17 @@ use crate::env::{Disk, FileSystem};
 
 const REPAIR: &str = "repair";
 
-/// What the process was asked to do.
+/// The parsed command line.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct CommandLine {
-    /// What to do instead of running a broker.
+    /// The subcommand; `None` to run a broker.
     pub command: Option<AnyCommand>,
-    /// How to run the broker.
+    /// The options of the broker.
     pub broker: BrokerArguments,
 }
 
-/// Any sub-command.
+/// Any subcommand, including those that [`Command`] lacks.
 #[derive(Debug)]
 pub struct AnyCommand(Kind);
 
@@ -33,12 +33,12 @@ enum Kind {
 }
 
 impl CommandLine {
-    /// Reads the arguments of the process; prints help or a usage error and exits as clap does.
+    /// Parses the arguments of the process. On `--help` or a usage error, prints it and exits.
     pub fn parse() -> Self {
         Self::of(&parser().get_matches()).unwrap_or_else(|error| error.exit())
     }
 
-    /// Reads `words`, of which the first is the name of the program.
+    /// Parses `words`, the first of which is the program name.
     pub fn try_parse_from(words: &[&str]) -> Result<Self, clap::Error> {
         Self::of(&parser().try_get_matches_from(words)?)
     }
@@ -55,12 +55,12 @@ impl CommandLine {
 }
 
 impl AnyCommand {
-    /// Runs it; its output goes to `out`.
+    /// Runs the subcommand and writes its output to `out`.
     pub fn run(self, out: &mut dyn Write) -> Result<(), CommandError> {
         self.run_with_repair_disk(Arc::new(Disk), out)
     }
 
-    /// As [`AnyCommand::run`], but `repair` works on `disk`: for crash tests.
+    /// Like [`AnyCommand::run`], but `repair` operates on `disk`. Used by crash tests.
     pub fn run_with_repair_disk(
         self,
         disk: Arc<dyn FileSystem>,

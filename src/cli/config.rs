@@ -1,4 +1,4 @@
-//! `highwater config`: settings, what they do and what is in force.
+//! `highwater config`: lists, explains and validates settings.
 
 use std::io::{self, Write};
 
@@ -12,43 +12,40 @@ use crate::config::{
 };
 use crate::env::Disk;
 
-/// What to show.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// List settings with the values in force and where these come from
+    /// List settings with their effective values and sources
     #[command(after_help = "\
 Examples:
   # all settings
   highwater config list
-  # those with 'retention' in their name
+  # settings with 'retention' in their name
   highwater config list retention
-  # what a file sets
+  # the settings in a file
   highwater config list --set-only -c server.properties")]
     List(ListArguments),
-    /// Say what one setting does, what it accepts and what is in force
+    /// Show the description, valid values and effective value of a setting
     #[command(after_help = "Example:\n  highwater config explain log.retention.hours")]
     Explain(ExplainArguments),
-    /// Check a configuration without starting a broker
+    /// Validate a configuration without starting a broker
     #[command(after_help = "Example:\n  highwater config check -c server.properties")]
     Check(BrokerArguments),
 }
 
-/// What to list.
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Only settings with this in their name
+    /// Show only settings whose name contains this text
     pattern: Option<String>,
-    /// Only settings that are set somewhere
+    /// Show only settings that are set explicitly
     #[arg(long)]
     set_only: bool,
-    /// Topic settings instead of broker settings
+    /// Show topic settings instead of broker settings
     #[arg(long)]
     topic: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
-/// What to explain.
 #[derive(Debug, Args)]
 pub struct ExplainArguments {
     /// Name of a broker or topic setting
@@ -101,7 +98,8 @@ fn value(entry: &DescribedConfig) -> String {
     }
 }
 
-/// What was given for a setting; for one of topics or groups, what was given for the broker setting behind it.
+/// The explicitly configured value of a setting. For a topic or group setting, that of its
+/// broker-level synonym.
 fn given<'a>(settings: &'a BrokerSettings, entry: &DescribedConfig) -> Option<&'a StaticValue> {
     let row = table::topic(&entry.name).or_else(|| table::group(&entry.name));
     let behind = row.map(Setting::synonyms).unwrap_or_default();
@@ -113,7 +111,7 @@ fn origin(settings: &BrokerSettings, entry: &DescribedConfig) -> String {
     given(settings, entry).map_or_else(|| "default".to_owned(), |given| given.origin.to_string())
 }
 
-/// Columns two spaces apart; a long value pushes only its own line.
+/// Writes columns two spaces apart. An overlong value shifts only its own row.
 fn columns(out: &mut dyn Write, rows: &[[String; 3]]) -> io::Result<()> {
     const VALUE_WIDTH_MAX: usize = 32;
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
@@ -130,7 +128,7 @@ fn explain(arguments: &ExplainArguments, out: &mut dyn Write) -> Result<(), Comm
     if rows == [None, None, None] {
         let hint =
             config::similar(key).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-        return Err(CommandError::Usage(format!("there is no setting {key}{hint}")));
+        return Err(CommandError::Usage(format!("unknown setting {key}{hint}")));
     }
     let settings = settings(&arguments.broker)?;
     let none = Overrides::new();
@@ -146,7 +144,7 @@ fn explain(arguments: &ExplainArguments, out: &mut dyn Write) -> Result<(), Comm
         }
         write_row(out, row)?;
         if let Some(entry) = all.iter().find(|entry| entry.name == row.name) {
-            writeln!(out, "  in force  {} ({})", value(entry), origin(&settings, entry))?;
+            writeln!(out, "  effective {} ({})", value(entry), origin(&settings, entry))?;
         }
     }
     Ok(())
@@ -165,22 +163,22 @@ fn write_row(out: &mut dyn Write, row: &Setting) -> io::Result<()> {
         row.default.map_or("(not set)", |text| if text.is_empty() { "\"\"" } else { text })
     )?;
     writeln!(out, "  set on    {}", set_on(row))?;
-    writeln!(out, "  here      {}", status_text(row))
+    writeln!(out, "  support   {}", status_text(row))
 }
 
 fn set_on(row: &Setting) -> String {
     match row.scope {
-        Scope::Broker(Update::ReadOnly | Update::PerBroker) => "the broker, at start".to_owned(),
+        Scope::Broker(Update::ReadOnly | Update::PerBroker) => "the broker, at startup".to_owned(),
         Scope::Broker(Update::ClusterWide) => {
-            "the broker, also while it runs, also for all brokers".to_owned()
+            "the broker, at startup or dynamically, per broker or cluster-wide".to_owned()
         }
         Scope::Topic { synonyms: [] } => "topics".to_owned(),
         Scope::Group { synonyms: [] } => "groups".to_owned(),
         Scope::Group { synonyms } => {
-            format!("groups; without it the broker's {} decides", synonyms.join(", then "))
+            format!("groups; defaults to the broker's {}", synonyms.join(", then "))
         }
         Scope::Topic { synonyms } => {
-            format!("topics; without it the broker's {} decides", synonyms.join(", then "))
+            format!("topics; defaults to the broker's {}", synonyms.join(", then "))
         }
     }
 }
@@ -195,10 +193,10 @@ fn check(arguments: &BrokerArguments, out: &mut dyn Write) -> Result<(), Command
     for warning in loaded.all_warnings() {
         writeln!(out, "warning: {warning}")?;
     }
-    Ok(writeln!(out, "the configuration is accepted")?)
+    Ok(writeln!(out, "the configuration is valid")?)
 }
 
-/// Lines of at most `width` characters, broken at spaces.
+/// Wraps text at spaces into lines of at most `width` characters.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {

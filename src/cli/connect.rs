@@ -1,4 +1,4 @@
-//! How the commands that talk to a broker reach it, and what they say when they cannot.
+//! Connects commands to a broker, and turns client errors into messages with advice.
 
 use std::future::Future;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use super::output::table::printable;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, Connect};
 
-/// What the broker's logs and quotas see.
+/// The client id that appears in the broker's logs and quotas.
 const CLIENT_ID: &str = "highwater-cli";
 
-/// Where the broker is.
+/// The connection options shared by all commands that talk to a broker.
 #[derive(Clone, Debug, Args)]
 pub struct BrokerAddress {
-    /// The broker to talk to, host:port; of several separated by commas, the first that responds
+    /// Broker address as host:port; with a comma-separated list, the first broker that responds is
+    /// used
     #[arg(
         long,
         short,
@@ -27,13 +28,18 @@ pub struct BrokerAddress {
         default_value = "127.0.0.1:9092"
     )]
     pub broker: String,
-    /// How long to wait for the connection and for each answer, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    /// Timeout for connecting and for each response, in seconds
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 30,
+        value_parser = clap::value_parser!(u64).range(1..=3600)
+    )]
     pub timeout: u64,
 }
 
 impl BrokerAddress {
-    /// A new connection.
+    /// Opens a new connection.
     pub async fn connect(&self) -> Result<Client, CommandError> {
         self.try_connect().await.map_err(|error| failed(&error))
     }
@@ -45,7 +51,7 @@ impl BrokerAddress {
     }
 }
 
-/// Runs a command that talks to a broker, on a runtime of its own.
+/// Runs an asynchronous command on a new single-threaded runtime.
 pub(super) fn run<F>(command: F) -> Result<(), CommandError>
 where
     F: Future<Output = Result<(), CommandError>>,
@@ -53,7 +59,7 @@ where
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }
 
-/// The error of a command, with what to do about it where that is known.
+/// Converts a client error into a command error, adding advice where there is any.
 pub(super) fn failed(error: &ClientError) -> CommandError {
     let text = match error {
         ClientError::Broker { what, code: ErrorCode::UnknownTopicOrPartition, .. } => {
@@ -71,36 +77,40 @@ pub(super) fn failed(error: &ClientError) -> CommandError {
 fn advice(error: &ClientError) -> Option<&'static str> {
     match error {
         ClientError::Connect { .. } => Some(
-            "Is a broker running there? `highwater` starts one; --broker HOST:PORT names another.",
+            "Is a broker running there? Start one with `highwater`, or use --broker HOST:PORT.",
         ),
-        ClientError::Timeout { .. } => {
-            Some("It may be busy, or no Kafka broker; --timeout SECONDS waits longer.")
+        ClientError::Timeout { .. } => Some(
+            "The broker may be overloaded, or this is not a Kafka listener. Try a higher \
+             --timeout.",
+        ),
+        ClientError::Closed { .. } => {
+            Some("The broker may have shut down, or this is not a PLAINTEXT Kafka listener.")
         }
-        ClientError::Closed { .. } => Some(
-            "Has it stopped, or is it not a Kafka listener without TLS and without authentication?",
-        ),
         ClientError::Malformed { .. } => {
-            Some("Is it a Kafka listener without TLS and without authentication?")
+            Some("Check that this is a PLAINTEXT Kafka listener; TLS and SASL are not supported.")
         }
         ClientError::Broker { code, .. } => advice_on(*code),
         ClientError::Io { .. } | ClientError::Unsupported { .. } => None,
     }
 }
 
-/// Only codes that a user of these commands meets and can do something about.
+/// Advice for the error codes that users of these commands can act on.
 fn advice_on(code: ErrorCode) -> Option<&'static str> {
     if code == ErrorCode::UnknownTopicOrPartition {
-        Some("`highwater topic list` shows what there is, `highwater topic create NAME` makes one.")
+        Some(
+            "List topics with `highwater topic list`; create one with `highwater topic create \
+             NAME`.",
+        )
     } else if code == ErrorCode::MessageTooLarge {
-        Some("The topic's max.message.bytes is the limit; --codec zstd may get it below.")
+        Some("Raise the topic's max.message.bytes, or compress with --codec zstd.")
     } else if code == ErrorCode::GroupIdNotFound {
-        Some("`highwater group list` shows what there is.")
+        Some("Check the id with `highwater group list`.")
     } else if code == ErrorCode::TransactionalIdNotFound {
-        Some("`highwater txn list` shows what there is.")
+        Some("Check the id with `highwater txn list`.")
     } else if code == ErrorCode::NonEmptyGroup {
-        Some("It has members; `highwater group describe GROUP --members` shows who.")
+        Some("Stop its members first; list them with `highwater group describe GROUP --members`.")
     } else if code == ErrorCode::NotCoordinator {
-        Some("Another broker of the cluster is: name that one with --broker.")
+        Some("Another broker is the coordinator; connect to it with --broker.")
     } else {
         None
     }

@@ -1,7 +1,8 @@
-//! The command line: arguments, sub-commands, their output and exit codes.
+//! The command line: arguments, subcommands, their output and exit codes.
 //!
-//! Without a sub-command the process is a broker ([`BrokerArguments`]). Every other command writes its answer to the writer
-//! it is given and ends with 0, with 1 if it failed, or with 2 if it was asked the wrong way.
+//! Without a subcommand the process runs a broker ([`BrokerArguments`]). A subcommand writes its
+//! output to the writer it is given. The exit code is 0 on success, 1 on failure and 2 for a usage
+//! error.
 
 mod backup;
 mod broker_arguments;
@@ -37,7 +38,7 @@ pub use command_line::{AnyCommand, CommandLine};
 
 /// A Kafka-compatible broker in one binary.
 ///
-/// Without a command it runs a broker. With no options at all it listens on 127.0.0.1:9092 and keeps its data in
+/// Without a command, runs a broker. By default it listens on 127.0.0.1:9092 and stores its data in
 /// ./highwater-data.
 #[derive(Debug, Parser)]
 #[command(
@@ -48,49 +49,49 @@ pub use command_line::{AnyCommand, CommandLine};
 )]
 #[command(after_help = "\
 Examples:
-  # a broker on 127.0.0.1:9092
+  # run a broker on 127.0.0.1:9092
   highwater
-  # on all addresses, data in /data
+  # listen on all interfaces and store data in /data
   highwater --listen 0.0.0.0:9092 --data-dir /data
-  # with Kafka's own configuration file
+  # use a Kafka configuration file
   highwater --config server.properties
-  # with one setting changed
+  # override one setting
   highwater --set num.partitions=4
-  # what a setting does here
+  # explain a setting
   highwater config explain log.retention.hours
-  # a topic on the broker that runs here
+  # create a topic on the local broker, produce to it and consume it
   highwater topic create orders --partitions 6
   echo hello | highwater produce orders
   highwater consume orders
-  # how far the consumers are behind
+  # show consumer lag
   highwater group describe shipping
-  # what a stopped Kafka's directory holds, before it is taken over
+  # check the log directory of a stopped Kafka broker before migrating
   highwater check /var/lib/kafka
-  # partitions to another log directory
+  # move partitions to another log directory
   highwater dirs move orders --to /disk2/data
-  # transactions that hold consumers up for ever
+  # find hanging transactions
   highwater txn find-hanging
-  # are the files what was once written to them?
+  # verify all files
   highwater dump --verify /data
-  # damaged logs of a stopped node, and the ways to repair them
+  # show the damaged logs of a stopped node and the repair options
   highwater repair /data
-  # everything in one archive, while the broker runs
+  # back up a running broker
   highwater backup all.tar.zst --data-dir /data")]
 pub struct Arguments {
-    /// What to do instead of running a broker.
+    /// The subcommand; `None` to run a broker.
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// How to run the broker.
+    /// The options of the broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
 }
 
-/// A sub-command.
+/// A subcommand.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Say what a stopped node's directory holds and what a start would do; changes nothing
+    /// Verify the log directories of a stopped node and report what startup would do; read-only
     Check(check::CheckArguments),
-    /// Show settings: what there are, what they do, what is in force
+    /// List, explain and validate settings
     #[command(subcommand)]
     Config(config::ConfigCommand),
     /// Create, list, describe and delete topics
@@ -102,68 +103,72 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TransactionCommand),
-    /// List and describe log directories, move partitions between them
+    /// List and describe log directories, and move partitions between them
     #[command(subcommand)]
     Dirs(dirs::DirsCommand),
-    /// Write lines of standard input to a topic
+    /// Produce each line of standard input as a record
     Produce(produce::ProduceArguments),
     /// Print the records of a topic
     Consume(consume::ConsumeArguments),
-    /// Show and check files of a data directory: logs, indexes, snapshots, checkpoints
+    /// Print and verify segments, indexes, snapshots and checkpoints
     #[command(after_help = "\
-It only reads, and may run beside a broker. The exit code is 1 if anything is damaged, with or without --verify.
+The command is read-only and can run while the broker is running. The exit code is 1 if \
+anything is damaged, with or without --verify.
 
 Examples:
-  # what the files of a partition hold
+  # print the files of a partition
   highwater dump /data/orders-0
   highwater dump --records /data/orders-0/00000000000000000000.log
   # the record at one offset
   highwater dump --records --offsets 4711 /data/orders-0
-  # is everything as it was written?
+  # verify a whole log directory
   highwater dump --verify /data
-  # commits as JSON, for jq
+  # offset commits as JSON
   highwater dump -r --json /data/__consumer_offsets-12
-  # topics, configs, ACLs and when they changed
+  # the history of topics, configs and ACLs
   highwater dump -r /data/__cluster_metadata-0")]
     Dump(dump::DumpArguments),
-    /// Write all data of a node to one archive, as of one moment, beside the running broker
+    /// Write a consistent snapshot of a node to an archive while the broker runs
     #[command(after_help = "\
-The archive is a tar file compressed with zstd: topics and ids, configs, records, producers, \
-transactions, groups with their offsets, ACLs, SCRAM users and quotas. Only its owner can read it. \
+The archive is a zstd-compressed tar file with topics, configs, records, producer state, \
+transactions, groups and their offsets, ACLs, SCRAM users and quotas. Only its owner can read it. \
 An interrupted backup resumes when the command is repeated. Run it on the broker's host.
 
 Examples:
   highwater backup orders.tar.zst --data-dir /data
   highwater backup all.tar.zst --data-dir /disk1/data --data-dir /disk2/data
   highwater backup all.tar.zst --config server.properties
-  tar --zstd -tvf orders.tar.zst                     what is in it
-  highwater restore orders.tar.zst --check           is it whole?")]
+  # list the contents of an archive
+  tar --zstd -tvf orders.tar.zst
+  # verify an archive
+  highwater restore orders.tar.zst --check")]
     Backup(backup::BackupArguments),
-    /// Make a data directory out of an archive
+    /// Restore log directories from an archive, optionally to a point in time
     #[command(after_help = "\
-Everything is compared with its checksums; no broker starts on the directory before all of it is there. An interrupted restore
-goes on when the command is given again. The first start on it reads all logs and makes their indexes.
+All files are verified against their checksums, and a broker cannot start on the directory until \
+the restore is complete. An interrupted restore resumes when the command is repeated. The first \
+startup on a restored directory reads all logs and rebuilds their indexes.
 
 Examples:
   highwater restore orders.tar.zst --data-dir /new
-  # as it was then, UTC
+  # restore to a point in time (UTC)
   highwater restore orders.tar.zst --data-dir /new --at 2026-05-01T14:02:00
-  # a broker on it; Apache Kafka starts on it too
+  # run a broker on the result; Apache Kafka can start on it too
   highwater --data-dir /new")]
     Restore(backup::restore::RestoreArguments),
 }
 
-/// Why a command failed; its text goes to standard error.
+/// Why a command failed. The message is written to standard error.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
-    /// It was asked the wrong way: exit code 2.
+    /// The command line or configuration is invalid: exit code 2.
     #[error("{0}")]
     Usage(String),
-    /// Exit code 1.
+    /// The operation failed: exit code 1.
     #[error("{0}")]
     Failed(String),
-    /// The output could not be written: exit code 1, or 0 if the reader has gone.
-    #[error("writing the output failed: {0}")]
+    /// The output could not be written: exit code 1, or 0 for a broken pipe.
+    #[error("failed to write the output: {0}")]
     Output(#[from] io::Error),
 }
 
@@ -173,14 +178,14 @@ impl CommandError {
         match self {
             Self::Usage(_) => 2,
             Self::Failed(_) => 1,
-            // `highwater config list | head` is no failure.
+            // `highwater config list | head` is not a failure.
             Self::Output(e) if e.kind() == io::ErrorKind::BrokenPipe => 0,
             Self::Output(_) => 1,
         }
     }
 }
 
-/// Runs a sub-command; its answer goes to `out`.
+/// Runs a subcommand and writes its output to `out`.
 pub fn run(command: Command, out: &mut dyn Write) -> Result<(), CommandError> {
     match command {
         Command::Check(arguments) => check::run(&arguments, out),

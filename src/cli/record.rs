@@ -1,17 +1,17 @@
-//! Records of a fetched batch, copied out of it for a person to read.
+//! Decodes a fetched batch into owned records.
 
 use crate::log::batch::HEADER_LEN;
 use crate::log::reader::RecordReader;
 use crate::log::scan::StoredBatch;
 use crate::types::{Offset, Timestamp};
 
-/// Most bytes that the records of one batch may have when they are decompressed.
+/// The limit on the decompressed size of a batch.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// A header of a record; the value may be null.
+/// A record header: a name and a nullable value.
 pub(super) type Header = (String, Option<Vec<u8>>);
 
-/// A record with its place.
+/// A decoded record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) offset: Offset,
@@ -21,13 +21,14 @@ pub(super) struct Record {
     pub(super) headers: Vec<Header>,
 }
 
-/// The records of a batch; none for control batches. What is wrong with it, in words, if it cannot be read.
+/// Decodes the records of a batch; a control batch yields none. The error is a message for the
+/// user.
 pub(super) fn read(batch: &StoredBatch<'_>) -> Result<Vec<Record>, String> {
     let offset = batch.offset_field();
     let at = |what: &dyn std::fmt::Display| format!("the batch at offset {offset}: {what}");
     let Some(header) = batch.header() else {
         let magic = batch.magic();
-        return Err(at(&format!("message format {magic} is not read by this command")));
+        return Err(at(&format!("message format {magic} is not supported by this command")));
     };
     batch.verify().map_err(|damage| at(&damage))?;
     if header.is_control() {

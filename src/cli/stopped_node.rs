@@ -1,4 +1,5 @@
-//! A stopped node as `check` and `repair` see it: its directories, and the damage in its logs.
+//! Access to a stopped node for `check` and `repair`: locates its log directories and scans its
+//! logs for damage.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,25 +16,25 @@ use crate::env::{Env, FileSystem, Overlay};
 use crate::log::repair::{Survey, survey};
 use crate::storage::METADATA_DIRECTORY;
 
-/// Which node.
+/// The options that select a node's log directories.
 #[derive(Clone, Debug, Args)]
 pub(super) struct NodeArguments {
-    /// The log directories of one node; those of the configuration unless given
+    /// Log directories of one node (default: those in the configuration)
     #[arg(value_name = "DIR")]
     directories: Vec<PathBuf>,
-    /// The same as DIR; may be repeated
+    /// Same as DIR; may be repeated
     #[arg(long, value_name = "DIR")]
     data_dir: Vec<PathBuf>,
-    /// Kafka's server.properties
+    /// Kafka server.properties file
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// One setting; may be repeated
+    /// Override a broker setting; may be repeated
     #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(super) set: Vec<(String, String)>,
 }
 
 impl NodeArguments {
-    /// The node's settings. All of its log directories must exist.
+    /// Loads the node's settings. All of its log directories must exist.
     pub(super) fn load(&self, files: &dyn FileSystem) -> Result<Loaded, CommandError> {
         let exists = |path: &PathBuf| files.stat(path).is_ok_and(|stat| stat.is_some());
         let mut set = self.set.clone();
@@ -46,14 +47,14 @@ impl NodeArguments {
         let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(|e| CommandError::Usage(e.to_string()))?;
         if let Some(missing) = loaded.settings.log_dirs.iter().find(|path| !exists(path)) {
-            let text = format!("{} does not exist, or cannot be read", missing.display());
+            let text = format!("{} does not exist or cannot be read", missing.display());
             return Err(CommandError::Failed(text));
         }
         Ok(loaded)
     }
 
-    /// Reads the directories as a start does. Of those named on the command line, one may turn out
-    /// to hold nothing but the metadata.
+    /// Reads the directories as startup does. One of the directories on the command line may turn
+    /// out to hold only the metadata log.
     pub(super) fn understand(
         &self,
         env: &Env,
@@ -63,7 +64,7 @@ impl NodeArguments {
         if self.named().next().is_none() || !understanding.has_metadata_where_no_logs_are() {
             return Ok(understanding);
         }
-        // Let go of its locks first.
+        // Release the directory locks first.
         drop(understanding);
         settings.log_dirs.retain(|path| *path != settings.metadata_log_dir);
         Understanding::read(env, settings)
@@ -74,12 +75,12 @@ impl NodeArguments {
     }
 }
 
-/// Reads all of a log and changes nothing. `None` if it has no damage.
+/// Scans a whole log without modifying it. Returns `None` if there is no damage.
 pub(super) fn find_damage(
     disk: &Arc<dyn FileSystem>,
     log: &StoredLog,
 ) -> io::Result<Option<Survey>> {
-    // A move that a start would finish has not got this name yet.
+    // A future log that startup would promote does not have this name yet.
     if disk.stat(&log.path)?.is_none() {
         return Ok(None);
     }

@@ -1,4 +1,4 @@
-//! The command line as a user meets it.
+//! Tests of argument parsing, help texts and the `config` command.
 
 use clap::{CommandFactory, Parser};
 
@@ -20,7 +20,7 @@ fn the_arguments_are_well_formed() {
 #[test]
 fn the_broker_is_named_as_kafkas_tools_name_it_too() {
     let named = ["topic", "list", "--bootstrap-server", "127.0.0.1:1"];
-    let refused = run_line(&named).expect_err("nobody listens there").to_string();
+    let refused = run_line(&named).expect_err("nothing listens on that port").to_string();
     assert!(refused.contains("127.0.0.1:1"), "{refused}");
     let mut commands = vec![Arguments::command()];
     let mut asking = 0;
@@ -33,7 +33,7 @@ fn the_broker_is_named_as_kafkas_tools_name_it_too() {
             asking += 1;
         }
     }
-    assert!(asking >= 15, "{asking} commands that ask a broker");
+    assert!(asking >= 15, "{asking} commands connect to a broker");
 }
 
 #[test]
@@ -88,8 +88,8 @@ fn explain_says_what_a_setting_accepts_and_does() {
     for part in [
         "accepts   an integer, 1 or more",
         "default   1",
-        "here      acts",
-        "in force  1 (default)",
+        "support   acts",
+        "effective 1 (default)",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
@@ -100,10 +100,7 @@ fn explain_says_what_a_setting_accepts_and_does() {
 #[test]
 fn explain_of_a_misspelt_key_suggests_the_right_one() {
     let error = run_line(&["config", "explain", "num.partition"]).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "there is no setting num.partition; did you mean num.partitions?"
-    );
+    assert_eq!(error.to_string(), "unknown setting num.partition; did you mean num.partitions?");
     assert_eq!(error.exit_code(), 2);
 }
 
@@ -115,5 +112,5 @@ fn check_refuses_what_the_broker_would_refuse() {
         "{error}"
     );
     let accepted = run_line(&["config", "check"]).unwrap();
-    assert_eq!(accepted, "the configuration is accepted\n");
+    assert_eq!(accepted, "the configuration is valid\n");
 }

@@ -1,4 +1,4 @@
-//! `highwater topic`: create, list, describe, delete.
+//! `highwater topic`: creates, lists, describes and deletes topics.
 
 use std::io::Write;
 
@@ -11,7 +11,6 @@ use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, NewTopic, OffsetAt, TopicDescription, Topics};
 use crate::types::PartitionIndex;
 
-/// What to do with topics.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic
@@ -21,55 +20,57 @@ Examples:
   highwater topic create orders --partitions 6 --set retention.ms=86400000
   highwater topic create prices --set cleanup.policy=compact")]
     Create(CreateArguments),
-    /// List the topics with their numbers of partitions
+    /// List topics with their partition counts
     #[command(after_help = "Example:\n  highwater topic list")]
     List(ListArguments),
-    /// Show the partitions of topics with leaders and offsets
+    /// Show the leader, replicas and offsets of each partition
     #[command(after_help = "Example:\n  highwater topic describe orders")]
     Describe(NamedArguments),
-    /// Delete topics with all their records
+    /// Delete topics and all their records
     #[command(after_help = "Example:\n  highwater topic delete orders")]
     Delete(NamedArguments),
 }
 
-/// What to create.
 #[derive(Debug, Args)]
 pub struct CreateArguments {
-    /// Name of the topic
+    /// Topic name
     name: String,
-    /// Number of partitions; the broker's num.partitions unless given
+    /// Number of partitions (default: the broker's num.partitions)
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Number of replicas; the broker's default.replication.factor unless given
+    /// Number of replicas (default: the broker's default.replication.factor)
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A topic setting; may be repeated
-    #[arg(long = "set", short, value_name = "KEY=VALUE", value_parser = super::broker_arguments::key_and_value)]
+    /// Topic setting; may be repeated
+    #[arg(
+        long = "set",
+        short,
+        value_name = "KEY=VALUE",
+        value_parser = super::broker_arguments::key_and_value
+    )]
     set: Vec<(String, String)>,
-    /// Succeed if the topic is there already
+    /// Succeed if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be created
+    /// Validate the request without creating the topic
     #[arg(long)]
     validate_only: bool,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// What to list.
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Also topics of the broker's own
+    /// Include internal topics
     #[arg(long)]
     internal: bool,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// Which topics.
 #[derive(Debug, Args)]
 pub struct NamedArguments {
-    /// Names of topics
+    /// Topic names
     #[arg(required = true)]
     names: Vec<String>,
     #[command(flatten)]

@@ -1,5 +1,6 @@
-//! Writes an archive: tar, each member a zstd frame of its own with its checksum, so that an interrupted one can be cut back
-//! to whole members and go on. `tar --zstd -xf` and `zstd -d | tar x` read it.
+//! Writes the archive: a tar stream in which each member is a separate zstd frame with a checksum.
+//! An interrupted archive can therefore be truncated to its last complete member and continued.
+//! `tar --zstd -xf` and `zstd -d | tar x` can read it.
 
 use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
@@ -14,20 +15,22 @@ use super::plan::Opened;
 use crate::env::{File, FileSystem, OpenMode, create_private};
 use crate::types::Timestamp;
 
-/// The archive while it grows.
+/// An archive that is being written.
 pub(super) struct ArchiveWriter<'a> {
     tar: Builder<Frames<'a>>,
     synced: u64,
 }
 
 impl<'a> ArchiveWriter<'a> {
-    /// Continues after the first `bytes` of a file, which end with a whole member. Only its owner
-    /// may read the file: it holds SCRAM keys and all records.
+    /// Opens the file and continues after its first `bytes`, which must end at a member boundary.
+    /// The file is readable by its owner only, because it holds SCRAM keys and all records.
     pub fn open(files: &dyn FileSystem, path: &Path, bytes: u64, level: i32) -> io::Result<Self> {
         create_private(path)?;
         let file = files.open(path, OpenMode::Existing)?;
         if file.len()? < bytes {
-            return Err(io::Error::other("it is shorter than what was written to it"));
+            return Err(io::Error::other(
+                "the partial archive is shorter than its progress file records",
+            ));
         }
         file.set_len(bytes)?;
         Ok(Self::new(Output { sink: Sink::File(file), position: bytes }, level))
@@ -43,7 +46,7 @@ impl<'a> ArchiveWriter<'a> {
         Self { tar: Builder::new(Frames { out: Some(out), level, encoder: None }), synced }
     }
 
-    /// Adds a file, and shows its bytes to `observe`.
+    /// Appends a file and passes its bytes to `observe`.
     pub fn member(
         &mut self,
         path: &str,
@@ -67,19 +70,19 @@ impl<'a> ArchiveWriter<'a> {
         Ok(Member { path: path.to_owned(), bytes, crc })
     }
 
-    /// Bytes that a power cut may still take.
+    /// The number of bytes written since the last sync.
     pub fn unsynced(&self) -> u64 {
         self.position() - self.synced
     }
 
-    /// Makes all whole members durable; their length.
+    /// Syncs all complete members and returns the length of the archive.
     pub fn sync(&mut self) -> io::Result<u64> {
         self.tar.get_mut().output()?.sync()?;
         self.synced = self.position();
         Ok(self.synced)
     }
 
-    /// The manifest, and the end of the archive.
+    /// Appends the manifest and the tar trailer, and syncs.
     pub fn finish(mut self, manifest: &Manifest) -> io::Result<()> {
         let bytes = manifest.encode();
         let mut header = header(bytes.len() as u64, manifest.taken);
@@ -103,7 +106,7 @@ fn header(bytes: u64, taken: Timestamp) -> Header {
     header
 }
 
-/// Pulls the bytes of a member.
+/// Reads the contents of a member and computes their checksum.
 struct MemberReader<'a> {
     path: &'a str,
     opened: &'a Opened,
@@ -134,9 +137,9 @@ impl Read for MemberReader<'_> {
     }
 }
 
-/// Compresses what is written, a frame for each member.
+/// Compresses its input into one zstd frame per member.
 struct Frames<'a> {
-    /// Where frames go; the encoder has it while one is open.
+    /// `None` while a frame is open and the encoder owns the output.
     out: Option<Output<'a>>,
     level: i32,
     encoder: Option<Encoder<'static, Output<'a>>>,
@@ -185,7 +188,7 @@ impl<'a> Frames<'a> {
 }
 
 fn failed_before() -> io::Error {
-    io::Error::other("a write before this one has failed")
+    io::Error::other("an earlier write to the archive failed")
 }
 
 impl Write for Frames<'_> {

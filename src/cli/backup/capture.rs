@@ -1,11 +1,11 @@
-//! Collects what a backup holds, in an order that is safe while topics are deleted and created.
+//! Collects the state to back up, in an order that is safe while topics are deleted and created.
 //!
-//! 1. Recovery points and partition manifests: what they name must be in the logs.
-//! 2. The logs (`moment`), each with its topic id.
-//! 3. Log start offsets: the broker has removed the entry of a deleted topic before it appends to
-//!    a new one of that name, so they are not older than the logs.
-//! 4. The metadata, which knows every topic and producer id in the logs. A log whose topic id it
-//!    does not have any more is left out, together with its log start offset.
+//! 1. Recovery points and partition manifests. Everything they refer to must be in the logs.
+//! 2. The logs, each with its topic id (see `snapshot`).
+//! 3. Log start offsets. The broker removes the entry of a deleted topic before it appends to a new
+//!    topic of the same name, so the entries are not older than the logs.
+//! 4. The metadata, which covers every topic and producer id in the logs. A log whose topic id is
+//!    no longer in the metadata is omitted, together with its log start offset.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
@@ -23,23 +23,23 @@ use crate::storage::manifest::Manifest;
 use crate::storage::{Checkpoint, DirectoryName};
 use crate::types::{Offset, Timestamp, TopicPartition};
 
-/// One consistent state of a node.
+/// A consistent state of one node.
 #[derive(Debug)]
 pub(super) struct Capture {
     pub at: Timestamp,
     pub logs: Vec<PinnedLog>,
     pub metadata: Vec<MetadataFile>,
-    /// The checkpoint of log start offsets of each log directory.
+    /// The log start offset checkpoint of each log directory.
     pub log_starts: Vec<Option<Vec<u8>>>,
-    /// Recovery points, by the name of the partition directory.
+    /// Recovery points by partition directory name.
     pub synced: HashMap<String, Offset>,
     /// Logs that may be compacted.
     pub compacted: HashSet<String>,
-    /// Partitions that had a log and have no directory, or no segment in it.
+    /// Partitions that once had a log but whose directory is missing or has no segment.
     pub missing: BTreeSet<String>,
 }
 
-/// One attempt. Blocks.
+/// Makes one attempt to capture the state. Blocks.
 pub(super) fn capture(
     env: &Env,
     roots: &Roots,
@@ -79,11 +79,12 @@ fn checkpoints(
     roots.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
 }
 
-/// The partitions for which the broker has created a log, by whether their topic still exists.
+/// The partitions for which the broker has created a log, split by whether the topic still exists.
 #[derive(Debug, Default)]
 struct Registered {
     current: HashSet<String>,
-    /// Their checkpoint entries may be left over, whatever the time of the file says.
+    /// Partitions of deleted topics. Their checkpoint entries may be stale regardless of the
+    /// modification time of the file.
     deleted: HashSet<String>,
 }
 
@@ -100,7 +101,8 @@ fn registered(env: &Env, roots: &Roots, image: &Image) -> Result<Registered, Bac
     Ok(names)
 }
 
-/// The broker's default policy is not known here, but its cleaner's checkpoint is.
+/// The partitions that may be compacted. The broker's default `cleanup.policy` is unknown here, so
+/// every partition in the cleaner's checkpoint is included.
 fn compacted(
     files: &dyn FileSystem,
     roots: &Roots,
@@ -125,7 +127,7 @@ fn belongs_to(image: &Image, log: &PinnedLog) -> bool {
     topic.is_some_and(|topic| log.topic_id.is_none_or(|id| id == topic.id))
 }
 
-/// Offsets that were committed for a deleted topic must not be restored for its successor.
+/// Offsets committed for a deleted topic must not be restored for a new topic of the same name.
 fn check_recreated_topics(
     earlier: &Image,
     image: &Image,
@@ -151,12 +153,15 @@ fn check_recreated_topics(
         walked.map_err(AttemptError::at(Path::new(&log.name)))?;
     }
     match commits.into_values().flatten().next() {
-        Some(topic) => Err(AttemptError::retry(topic.as_str(), "the topic was created meanwhile")),
+        Some(topic) => {
+            Err(AttemptError::retry(topic.as_str(), "the topic was created during the attempt"))
+        }
         None => Ok(()),
     }
 }
 
-/// The partitions of unchanged topics that were written to or listed, and have no log.
+/// The partitions that have no log although they were written to or listed, and whose topic did not
+/// change during the attempt.
 fn missing(
     files: &dyn FileSystem,
     roots: &Roots,
@@ -179,12 +184,15 @@ fn missing(
         moment.vanished.contains(name) && roots.paths.iter().map(AsRef::as_ref).any(is_there)
     };
     match missing.iter().find(has_moved) {
-        Some(name) => Err(AttemptError::retry(name, "it was moved")),
+        Some(name) => {
+            Err(AttemptError::retry(name, "the partition was moved to another log directory"))
+        }
         None => Ok(missing),
     }
 }
 
-/// Keeps the entries of logs that are in the backup and have ever had a record.
+/// Filters the log start offset checkpoints down to the logs that are in the backup and have ever
+/// held a record.
 fn log_starts_of(
     logs: &[PinnedLog],
     checkpoints: Vec<Option<CheckpointFile>>,

@@ -1,8 +1,8 @@
-//! The offset checkpoints of the log directories, and which of their entries can be trusted.
+//! Reads the offset checkpoints of the log directories and decides which entries can be trusted.
 //!
-//! An entry names a partition, not a topic id, so it can be left from a deleted topic of the same
-//! name. Highwater removes such an entry before the first append to the new topic; a broker that
-//! does not is recognized by a file that is older than the topic.
+//! An entry names a partition but no topic id, so it may be left over from a deleted topic of the
+//! same name. Highwater removes such an entry before the first append to the new topic. For a
+//! broker that does not, a stale entry is detected by the file being older than the topic.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,23 +14,23 @@ use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
 use crate::storage::{Checkpoint, OffsetCheckpoint};
 use crate::types::{Offset, Timestamp, TopicId, TopicPartition};
 
-/// How far a file's modification time can lag behind the clock: one tick of the kernel.
+/// How far a file's modification time can lag the clock: one kernel tick.
 const MODIFIED_LAG_MS: i64 = 10;
 
-/// When the topics of an image were created.
+/// The creation times of the topics in a metadata image.
 #[derive(Debug)]
 pub(super) struct TopicAges<'a> {
     pub image: &'a Image,
     pub created: HashMap<TopicId, Timestamp>,
 }
 
-/// One checkpoint file.
+/// A checkpoint file with its parsed entries.
 #[derive(Debug)]
 pub(super) struct CheckpointFile {
     bytes: Vec<u8>,
-    /// Empty if the file is damaged.
+    /// Empty if the file is corrupt.
     pub entries: OffsetCheckpoint,
-    /// Modification times before and after it was read.
+    /// The modification times before and after the file was read.
     modified: [Timestamp; 2],
 }
 
@@ -41,7 +41,7 @@ impl TopicAges<'_> {
 }
 
 impl CheckpointFile {
-    /// `None` if there is none.
+    /// Returns `None` if the file does not exist.
     pub fn read(
         files: &dyn FileSystem,
         root: &Path,
@@ -57,7 +57,7 @@ impl CheckpointFile {
         Ok(Some(Self { bytes, entries, modified }))
     }
 
-    /// The entries above 0 that were certainly written for the topics of the image.
+    /// The entries above offset 0 that were certainly written for the current topics.
     pub fn current<'a>(
         &'a self,
         ages: &'a TopicAges<'_>,
@@ -71,10 +71,11 @@ impl CheckpointFile {
         self.entries.iter().map(|(name, offset)| (name, *offset)).filter(is_current)
     }
 
-    /// The file without the entries that `keep` refuses or that are certainly of a deleted topic.
+    /// Encodes the file without the entries that `keep` rejects or that certainly belong to a
+    /// deleted topic.
     pub fn filtered(self, ages: &TopicAges<'_>, keep: impl Fn(&TopicPartition) -> bool) -> Vec<u8> {
         let modified = self.modified[1].get();
-        // Some file systems, and tar, keep whole seconds.
+        // Some file systems, and tar, store modification times in whole seconds.
         let latest = modified + if modified % 1000 == 0 { 1000 } else { MODIFIED_LAG_MS };
         let (mut entries, count) = (self.entries.clone(), self.entries.len());
         entries.retain(|name, offset| {

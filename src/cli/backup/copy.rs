@@ -1,4 +1,4 @@
-//! Copies the files of a plan into an archive, checks their batches, and records the progress.
+//! Copies the files of a plan into the archive, verifies their batches and records progress.
 
 use std::path::Path;
 
@@ -12,16 +12,16 @@ use super::verify::SegmentCheck;
 use crate::cli::output::progress::Progress;
 use crate::env::FileSystem;
 
-/// Where a backup goes.
+/// The output of a backup.
 pub(super) struct Destination<'a> {
     pub archive: ArchiveWriter<'a>,
-    /// What errors call it.
+    /// The name used in error messages.
     pub name: &'a Path,
     /// `None` for a stream, which cannot be resumed.
     pub resume: Option<Resume>,
 }
 
-/// Writes what the archive lacks. Each file is released as soon as it is copied.
+/// Writes the files that are not in the archive yet. Each file is unpinned as soon as it is copied.
 pub(super) fn copy(
     files: &dyn FileSystem,
     roots: &Roots,
@@ -39,7 +39,8 @@ pub(super) fn copy(
         let log = source.segment().map(|(directory, _)| directory.to_owned());
         if index == manifest.members.len() {
             let path = archived_path(roots.paths.len(), source.root, &source.path);
-            // A log starts after its newest expired segment, also if older ones are pinned.
+            // Once a segment has expired, all older segments of that log are skipped too, even if
+            // they are pinned, so that the log has no gap.
             let opened =
                 if log.is_some() && log == expired { None } else { source.open(files, roots)? };
             let mut member = Member::absent(&path);

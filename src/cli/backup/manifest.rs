@@ -1,14 +1,20 @@
-//! `highwater-backup.json`, the last file of an archive: what the others are, and their checksums. An archive without it
-//! was never finished.
+//! `highwater-backup.json`, the last member of an archive, which lists the other members with their
+//! checksums. An archive without it is incomplete.
 //!
-//! One JSON object: `format` "highwater-backup", `version` 2, `release`, `clusterId`, `nodeId`, `taken` (milliseconds since
-//! 1970), `directories` (how many log directories), `partitions`, `cleaned`: an object of partition and the offset up to which
-//! compaction may have gone, `members`: an array of `[path, bytes, CRC-32C of the bytes]`. The bytes of the object itself are
-//! under the checksum of their zstd frame. Version 1 has neither `directories`, which is 1, nor `cleaned`.
-//! `problems`, an array of sentences, says what was missing or damaged in the source; it is left out
-//! if there is none, and readers that do not know it ignore it.
+//! The file is one JSON object:
 //!
-//! Of several log directories the members' paths begin with `dir1/`, `dir2/` and so on, which no partition is called.
+//! - `format`: "highwater-backup"; `version`: 2; `release`; `clusterId`; `nodeId`; `partitions`.
+//! - `taken`: the snapshot time in milliseconds since the Unix epoch.
+//! - `directories`: the number of log directories. Absent in version 1, where it is 1.
+//! - `cleaned`: for each partition, the offset up to which it may be compacted. Absent in version
+//!   1.
+//! - `members`: an array of `[path, length, CRC-32C]`.
+//! - `problems`: messages about missing or corrupt source files. It is omitted when empty, and
+//!   older readers ignore it.
+//!
+//! The manifest itself is protected by the checksum of its zstd frame. With several log
+//! directories, member paths start with `dir1/`, `dir2/` and so on, which are not valid partition
+//! directory names.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +22,14 @@ use serde_json::{Value, json};
 
 use crate::types::{Offset, Timestamp};
 
-/// Name in the archive.
+/// The path of the manifest in the archive.
 pub(in crate::cli) const FILE_NAME: &str = "highwater-backup.json";
 
 const FORMAT: &str = "highwater-backup";
 
 const VERSION: u64 = 2;
 
-/// A file of the archive.
+/// A file in the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Member {
     pub path: String,
@@ -32,7 +38,8 @@ pub(in crate::cli) struct Member {
 }
 
 impl Member {
-    /// A file that was gone when its turn came, one of those that a broker makes again.
+    /// A placeholder for a file that was deleted before it could be copied and that the backup can
+    /// do without.
     pub fn absent(path: &str) -> Self {
         Self { path: path.to_owned(), bytes: u64::MAX, crc: 0 }
     }
@@ -52,22 +59,23 @@ impl Member {
     }
 }
 
-/// What an archive says of itself.
+/// The description of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Manifest {
     pub cluster_id: String,
     pub node_id: i32,
-    /// The moment that the archive shows.
+    /// The time of the consistent snapshot.
     pub taken: Timestamp,
-    /// Log directories.
+    /// The number of log directories.
     pub directories: usize,
     pub partitions: u64,
-    /// Of compacted logs, by the name of the partition's directory: keys below the offset may have been superseded by what is
-    /// below it too. `None` if the archive does not say.
+    /// The cleaner's offset of each compacted log, by partition directory name. Below it, records
+    /// may have been removed in favour of later records that are also below it. `None` in version
+    /// 1.
     pub cleaned: Option<BTreeMap<String, Offset>>,
-    /// What was missing or damaged in the log directories.
+    /// Missing or corrupt files found in the log directories.
     pub problems: Vec<String>,
-    /// In the order of the archive.
+    /// In archive order.
     pub members: Vec<Member>,
 }
 
@@ -92,14 +100,14 @@ impl Manifest {
         json.to_string().into_bytes()
     }
 
-    /// The text says what is wrong.
+    /// The error describes why the manifest is invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let json: Value = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
         if json["format"] != FORMAT {
-            return Err("it is no manifest of a backup".to_owned());
+            return Err("not a backup manifest".to_owned());
         }
         if !matches!(json["version"].as_u64(), Some(1..=VERSION)) {
-            return Err(format!("version {} is not known to this release", json["version"]));
+            return Err(format!("version {} is not supported by this release", json["version"]));
         }
         let read = || {
             Some(Self {
@@ -127,7 +135,7 @@ impl Manifest {
     }
 }
 
-/// The strings of an array; none if there is no array.
+/// The strings in a JSON array; empty for any other value.
 pub(super) fn problems_of_json(json: &Value) -> Vec<String> {
     json.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
@@ -142,7 +150,7 @@ fn cleaned_of_json(json: &Value) -> Option<BTreeMap<String, Offset>> {
     json.as_object()?.iter().map(entry).collect()
 }
 
-/// Path in an archive of `directories` log directories of a file in the one at `root`, counted from 0.
+/// The archive path of a file in the log directory with index `root`, out of `directories`.
 pub(in crate::cli) fn archived_path(directories: usize, root: usize, path: &str) -> String {
     match directories {
         1 => path.to_owned(),
@@ -150,7 +158,8 @@ pub(in crate::cli) fn archived_path(directories: usize, root: usize, path: &str)
     }
 }
 
-/// The reverse, of a path with this first part; `None` for a path of an archive of one directory.
+/// The log directory index encoded in the first component of an archive path; `None` if the archive
+/// has a single log directory.
 pub(in crate::cli) fn root_of(first: &str) -> Option<usize> {
     first.strip_prefix("dir")?.parse::<usize>().ok()?.checked_sub(1)
 }

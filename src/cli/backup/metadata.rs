@@ -1,4 +1,4 @@
-//! The metadata log of a backup: its files, and the image that exactly these files hold.
+//! Pins the files of the metadata log and loads the image that exactly those files contain.
 
 use std::collections::HashMap;
 use std::io;
@@ -28,11 +28,11 @@ pub(super) struct PinnedMetadata {
 pub(super) struct MetadataFile {
     pub name: String,
     pub file: Arc<PinnedFile>,
-    /// How much of it belongs to the backup.
+    /// The length of the prefix that belongs to the backup.
     pub bytes: u64,
 }
 
-/// Reads the metadata log as it is now.
+/// Loads the current metadata log.
 pub(super) fn load(files: &dyn FileSystem, roots: &Roots) -> Result<Loaded, AttemptError> {
     let path = roots.metadata_path();
     let before = names(files, &path)?;
@@ -44,7 +44,7 @@ pub(super) fn load(files: &dyn FileSystem, roots: &Roots) -> Result<Loaded, Atte
 }
 
 impl PinnedMetadata {
-    /// Loads the image, then opens the files and leaves out what was appended in between.
+    /// Loads the image, then pins the files, excluding anything appended in between.
     pub fn open(files: &dyn FileSystem, roots: &Roots) -> Result<Self, AttemptError> {
         let path = roots.metadata_path();
         let listed = names(files, &path)?;
@@ -64,7 +64,7 @@ impl PinnedMetadata {
         Ok(Self { image: loaded.image, files: pinned })
     }
 
-    /// When each topic was created, unless only a snapshot has its record.
+    /// The creation time of each topic whose record is still in the log, not only in a snapshot.
     pub fn creation_times(&self) -> io::Result<HashMap<TopicId, Timestamp>> {
         let mut times = HashMap::new();
         for segment in self.files.iter().filter(|file| segment_base(&file.name).is_some()) {
@@ -84,7 +84,10 @@ impl PinnedMetadata {
 }
 
 fn changed() -> AttemptError {
-    AttemptError::retry(METADATA_DIRECTORY, "a snapshot was written while it was read")
+    AttemptError::retry(
+        METADATA_DIRECTORY,
+        "a metadata snapshot was written while the log was being read",
+    )
 }
 
 fn names(files: &dyn FileSystem, path: &Path) -> Result<Vec<String>, BackupError> {

@@ -1,8 +1,9 @@
-//! `highwater backup`: the log directories of a node, as they were at one moment, in one archive, beside the running broker.
+//! `highwater backup`: writes a consistent snapshot of a node's log directories to one archive
+//! while the broker runs.
 //!
-//! `capture` collects a consistent state (`moment` cuts the logs), `plan` lists its files, `copy`
-//! writes them to the `archive` and `verify` checks them, `resume` records the progress on disk.
-//! docs/decisions/11-backup.md has the reasons.
+//! `capture` collects a consistent state, using `snapshot` for the logs. `plan` lists the files,
+//! `copy` writes them to the `archive`, `verify` checks their batches, and `resume` records
+//! progress on disk. docs/decisions/11-backup.md explains the design.
 
 mod archive;
 mod capture;
@@ -43,80 +44,76 @@ use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::{Env, FileSystem, raise_descriptor_limit};
 use snapshot::Finder;
 
-/// The archive name that stands for standard output or input.
+/// The archive name that means standard output or standard input.
 const STANDARD_STREAM: &str = "-";
 
-/// Names or problems that one message lists.
+/// The maximum number of partitions or problems listed in one message.
 const LISTED_MAX: usize = 20;
 
-/// Bytes copied at a time.
+/// The size of the copy buffer.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What to back up, and where to.
 #[derive(Clone, Debug, Args)]
 pub struct BackupArguments {
-    /// The archive to write: a tar file compressed with zstd; `-` for standard output
+    /// Archive to write, a zstd-compressed tar file; `-` for standard output
     #[arg(value_name = "ARCHIVE")]
     archive: PathBuf,
-    /// A log directory of the broker, which may be running; once for each that it has
+    /// Log directory of the broker, which may be running; repeat for each log directory
     #[arg(long, value_name = "DIR", default_value = "highwater-data")]
     data_dir: Vec<PathBuf>,
-    /// Kafka's server.properties, which names the log directories
+    /// Read the log directories from this server.properties file
     #[arg(long, short, value_name = "FILE", conflicts_with = "data_dir")]
     config: Option<PathBuf>,
-    /// How hard to compress, 1 to 19; records that producers compressed gain nothing from a high one
-    #[arg(long, value_name = "LEVEL", default_value_t = 3, value_parser = clap::value_parser!(i32).range(1..=19))]
+    /// zstd compression level, 1 to 19; records that producers compressed do not benefit from a
+    /// high level
+    #[arg(
+        long,
+        value_name = "LEVEL",
+        default_value_t = 3,
+        value_parser = clap::value_parser!(i32).range(1..=19)
+    )]
     level: i32,
-    /// Timeout for finding a consistent state of all logs
+    /// Timeout for finding a consistent snapshot of all logs
     #[arg(long, visible_alias = "patience", value_name = "SECONDS", default_value_t = 30)]
     snapshot_timeout: u64,
-    /// Discard what an interrupted backup has written, and begin again
+    /// Discard an interrupted backup and start over
     #[arg(long)]
     restart: bool,
     /// Write the archive even if partition directories are missing
     #[arg(long)]
     incomplete: bool,
-    /// Exit with 1 if a log is damaged; the archive is written all the same
+    /// Exit with 1 if a log is damaged; the archive is still written
     #[arg(long)]
     strict: bool,
 }
 
-/// Why there is no archive.
+/// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
-    /// Not a directory that can be backed up.
+    /// The directories or the archive path cannot be used.
     #[error("{0}")]
     Refused(String),
-    /// Every attempt had to be repeated.
+    /// No attempt produced a consistent snapshot before the timeout.
     #[error(
-        "no consistent state was found in {attempts} attempts, the last time because of {log}: \
-         {reason}; --patience SECONDS tries longer"
+        "no consistent snapshot was found in {attempts} attempts; the last failed on {log}: \
+         {reason}; increase --snapshot-timeout to keep trying"
     )]
     NoConsistentCut {
-        /// What changed.
+        /// The log that invalidated the last attempt.
         log: String,
-        /// How.
         reason: &'static str,
-        /// How often it was tried.
         attempts: u64,
     },
-    /// What was planned is not there any more.
+    /// A planned file was replaced or deleted before it was copied.
     #[error(
-        "{path} was replaced or deleted since the backup began, so it cannot be completed: \
-         --restart begins again; a higher `ulimit -n` or vm.max_map_count keeps more segments open"
+        "{path} was replaced or deleted after the backup started, so the backup cannot be \
+         completed; \
+         use --restart to start over, and raise `ulimit -n` or vm.max_map_count to keep more \
+         segments open"
     )]
-    Changed {
-        /// The file.
-        path: String,
-    },
-    /// The disk.
+    Changed { path: String },
     #[error("{}: {source}", .path.display())]
-    Io {
-        /// What was read or written.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 impl BackupError {
@@ -133,11 +130,11 @@ impl From<BackupError> for CommandError {
 
 pub(super) fn run(arguments: &BackupArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let env = Env::system();
-    // Beyond the limit, files are pinned without a descriptor.
+    // Failure is harmless: files beyond the limit are pinned without a descriptor.
     let _ = raise_descriptor_limit();
     let is_stream = arguments.archive == Path::new(STANDARD_STREAM);
     if is_stream && io::stdout().is_terminal() {
-        let text = "an archive is not written to a terminal: name a file, or use a pipe";
+        let text = "refusing to write an archive to a terminal; specify a file or use a pipe";
         return Err(CommandError::Usage(text.to_owned()));
     }
     let made = if is_stream { stream(&env, arguments, out) } else { back_up(&env, arguments) }?;
@@ -177,7 +174,7 @@ fn warn_of_problems(manifest: &Manifest) {
     }
     if !manifest.problems.is_empty() {
         note(
-            "warning: the archive has these logs as they were on disk; see `highwater check` and \
+            "warning: these logs were archived as found on disk; see `highwater check` and \
              `highwater repair`",
         );
     }
@@ -187,7 +184,7 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
     let files = env.files.as_ref();
     let archive = &arguments.archive;
     if files.stat(archive).map_err(BackupError::at(archive))?.is_some() {
-        return Err(BackupError::Refused(format!("{} is there already", archive.display())));
+        return Err(BackupError::Refused(format!("{} already exists", archive.display())));
     }
     let roots = Roots::look(files, arguments.directories(files)?)?;
     if arguments.restart {
@@ -197,7 +194,7 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
         Some(mut resume) => {
             let plan = resume.restore_plan(&roots)?;
             let (done, all) = (resume.done.len(), plan.sources.len());
-            note(&format!("the interrupted backup goes on: {done} of {all} files done"));
+            note(&format!("resuming interrupted backup: {done} of {all} files done"));
             (plan, resume)
         }
         None => {
@@ -237,8 +234,8 @@ fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, B
         let names: Vec<&str> =
             capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();
         return Err(BackupError::Refused(format!(
-            "the directory of {} is missing, empty or a symbolic link without a target: {}\n\
-             Put it back, or use --incomplete to back up the rest",
+            "the directory of {} is missing, empty or a dangling symbolic link: {}\n\
+             Restore the directory, or use --incomplete to back up the other partitions",
             counted(capture.missing.len() as u64, "partition"),
             names.join(", ")
         )));
@@ -247,10 +244,10 @@ fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, B
 }
 
 impl BackupArguments {
-    /// As given, or as the configuration says.
+    /// The log directories from `--data-dir` or from the configuration file.
     fn directories(&self, files: &dyn FileSystem) -> Result<Vec<PathBuf>, BackupError> {
         let Some(config) = &self.config else { return Ok(self.data_dir.clone()) };
-        // A backup serves no clients, so an authorizer in the file is no reason to refuse it.
+        // A backup serves no clients, so a configured authorizer is not a reason to fail.
         let set = vec![(ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())];
         let arguments = BrokerArguments { config: Some(config.clone()), set, ..Default::default() };
         let loaded = arguments.load(files).map_err(|e| BackupError::Refused(e.to_string()))?;
@@ -263,7 +260,7 @@ impl BackupArguments {
     }
 }
 
-/// The archive gets its name once it is whole.
+/// Renames the complete archive to its final name and removes the progress file.
 fn finish(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
     files.rename(&resume::partial(archive), archive)?;
     Resume::forget(files, archive)?;

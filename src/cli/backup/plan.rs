@@ -1,7 +1,7 @@
-//! Which files make the archive, and how much of each.
+//! Decides which files go into the archive, and how much of each.
 //!
-//! Indexes, transaction indexes, recovery points and high watermarks are left out: a broker
-//! rebuilds them from the logs when it starts on the restored directory, or the restore does.
+//! Indexes, transaction indexes, recovery points and high watermarks are omitted. The restore, or
+//! the first startup on the restored directory, rebuilds them from the logs.
 
 use std::io;
 use std::path::Path;
@@ -19,57 +19,58 @@ use crate::log::topic_id_in;
 use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
 use crate::types::{Offset, TopicId};
 
-/// Bytes before the end of a segment by which it is recognized.
+/// The number of bytes at the end of a segment prefix whose checksum identifies the segment.
 const TAIL_BYTES: u64 = 4096;
 
-/// The names that a segment can have: its own, the cleaner's, and the one before its deletion.
+/// The suffixes a segment file can have: none, the cleaner's, and that of a pending deletion.
 const SEGMENT_SUFFIXES: [&str; 3] = ["", ".swap", ".deleted"];
 
-/// One file of the archive to be.
+/// A file to be archived.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
-    /// Which log directory.
+    /// The index of its log directory.
     pub root: usize,
-    /// Relative to it.
+    /// The path relative to the log directory.
     pub path: String,
     pub from: From,
 }
 
-/// Where its bytes come from.
+/// Where the contents of a file come from.
 #[derive(Clone, Debug)]
 pub(super) enum From {
     Prefix(Prefix),
-    /// The whole of a small file when its turn comes, if it is still there and its directory still
-    /// belongs to this topic: a broker rebuilds it otherwise.
+    /// A small file that is read whole at copy time. It is skipped if it no longer exists or its
+    /// directory no longer belongs to this topic; the broker then rebuilds it.
     Whole(Option<TopicId>),
-    /// Known since the cut.
+    /// Contents that were captured with the snapshot.
     Held(Vec<u8>),
 }
 
-/// The first bytes of a file that only grows.
+/// A prefix of an append-only file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Prefix {
     pub bytes: u64,
     pub tail_crc: u32,
-    /// `None` if it is not pinned, and is opened by name when its turn comes.
+    /// `None` if the file is not pinned and is opened by name at copy time.
     pub file: Option<Arc<dyn File>>,
-    /// Only retention deletes it, and then the log may start after it.
+    /// Whether only retention can delete the segment, in which case the archived log starts after
+    /// it.
     pub may_expire: bool,
-    /// The segment must reach this offset.
+    /// The recovery point, which the segment must reach.
     pub synced: Offset,
 }
 
-/// What is read now.
+/// The contents of a source, ready to be copied.
 pub(super) enum Opened {
     Prefix(Arc<dyn File>, u64),
     Bytes(Vec<u8>),
 }
 
-/// All of it, in the order of the archive.
+/// All files of the archive, in archive order.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub sources: Vec<Source>,
-    /// Without its members.
+    /// The manifest, without its members.
     pub manifest: Manifest,
 }
 
@@ -85,7 +86,8 @@ impl Plan {
             sources.extend(small_files(log));
             sources.extend(segments(log, capture).map_err(BackupError::at(&path))?);
         }
-        // The last files: without them nobody takes the directories for whole ones.
+        // `meta.properties` comes last, so that a partly extracted directory is not mistaken for a
+        // complete one.
         for (root, identity) in roots.identities.iter().enumerate() {
             let from = From::Held(identity.encode(capture.at));
             sources.push(Source { root, path: MetaProperties::FILE_NAME.to_owned(), from });
@@ -104,7 +106,7 @@ impl Plan {
         Ok(Self { sources, manifest })
     }
 
-    /// How much is known to be copied.
+    /// The number of bytes to copy, not counting small files.
     pub fn bytes(&self) -> u64 {
         let bytes = |source: &Source| match &source.from {
             From::Prefix(prefix) => prefix.bytes,
@@ -116,7 +118,8 @@ impl Plan {
 }
 
 impl Source {
-    /// `None` for a small file that is gone, and for a segment that retention has deleted.
+    /// Returns `None` for a small file that no longer exists and for a segment deleted by
+    /// retention.
     pub fn open(
         &self,
         files: &dyn FileSystem,
@@ -136,7 +139,7 @@ impl Source {
         opened.map_err(BackupError::at(&path))
     }
 
-    /// The partition directory and the base offset, if it is a segment of a partition.
+    /// The partition directory name and base offset, if this is a segment of a topic partition.
     pub fn segment(&self) -> Option<(&str, Offset)> {
         let (directory, name) = self.path.split_once('/')?;
         (directory != METADATA_DIRECTORY).then_some((directory, segment_base(name)?))
@@ -146,7 +149,7 @@ impl Source {
 impl Prefix {
     fn of(file: &Arc<PinnedFile>, bytes: u64) -> io::Result<Self> {
         let tail_crc = match tail_crc_of(file.as_ref(), bytes) {
-            // Not pinned, and deleted already: that is handled when its turn comes.
+            // The segment is unpinned and already deleted; this is handled at copy time.
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             crc => crc?,
         };
@@ -195,7 +198,7 @@ fn read_small_file(
     Ok(bytes.map(Opened::Bytes))
 }
 
-/// The metadata log with its snapshots.
+/// The sources for the metadata log and its snapshots.
 fn metadata(roots: &Roots, capture: &Capture) -> Result<Vec<Source>, BackupError> {
     let (root, directory) = (roots.metadata, roots.metadata_path());
     let source =
@@ -211,7 +214,7 @@ fn metadata(roots: &Roots, capture: &Capture) -> Result<Vec<Source>, BackupError
 
 fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
     let newest = log.segments.last().map_or(-1, |segment| segment.base.get());
-    // Producer state from after the cut would be discarded.
+    // Recovery would discard producer snapshots taken after the snapshot time.
     let is_wanted = move |name: &&String| {
         let offset = name.strip_suffix(".snapshot").and_then(|stem| stem.parse::<i64>().ok());
         offset.is_none_or(|offset| offset <= newest)
@@ -225,7 +228,8 @@ fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
     })
 }
 
-/// The newest first, so that one that expires before its turn leaves no gap.
+/// Lists the segments newest first, so that a segment that expires before it is copied leaves no
+/// gap.
 fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     let mut sources = Vec::with_capacity(log.segments.len());
     for segment in log.segments.iter().rev() {
@@ -241,7 +245,7 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     Ok(sources)
 }
 
-/// What is known to be wrong before anything is copied.
+/// The problems that are known before anything is copied.
 fn problems(capture: &Capture) -> Vec<String> {
     let missing = capture.missing.iter();
     let mut problems: Vec<String> = missing
@@ -255,7 +259,8 @@ fn problems(capture: &Capture) -> Vec<String> {
     problems
 }
 
-/// Batches hold their offsets, so no other version of a segment has the same bytes at the same place.
+/// The checksum of the end of a prefix. Batches contain their offsets, so a different version of
+/// the segment does not have the same bytes at that position.
 fn tail_crc_of(file: &dyn File, bytes: u64) -> io::Result<u32> {
     let len = bytes.min(TAIL_BYTES);
     let mut tail = vec![0; usize::try_from(len).unwrap_or_default()];

@@ -1,7 +1,8 @@
-//! `highwater restore`: the log directories of a node out of an archive, checked byte for byte, and taken back to an earlier point
-//! in time if that is asked for (`rewind`).
+//! `highwater restore`: extracts the log directories of a node from an archive, verifies every
+//! checksum, and optionally rewinds them to an earlier point in time (`rewind`).
 //!
-//! No directory has a `meta.properties` before everything else is in all of them and synced, so no broker starts on half of it.
+//! `meta.properties` is written only after all other files of all directories are synced, so a
+//! broker cannot start on a partial restore.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::{self, BufReader, Read, Write};
@@ -27,63 +28,53 @@ use crate::storage::manifest::Manifest as PartitionManifest;
 use crate::storage::{Checkpoint, DirectoryName, MetaProperties, OffsetCheckpoint, boot_mark};
 use crate::types::Timestamp;
 
-/// Says which archive an unfinished directory is restored from.
+/// The file that marks an unfinished restore and identifies its archive.
 const MARKER: &str = "highwater-restore.json";
 
-/// Bytes at the start of an archive by which it is known again.
+/// The number of bytes at the start of an archive whose checksum identifies it.
 const HEAD_BYTES: usize = 64 * 1024;
 
-/// A manifest above this would be of some ten million files.
+/// The size limit of a manifest, enough for about ten million files.
 const HELD_BYTES_MAX: u64 = 1 << 30;
 
-/// A `meta.properties` has a few lines.
+/// The size limit of `meta.properties`, which has only a few lines.
 const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
 
-/// The directory that mkfs leaves on a new volume.
+/// The directory that mkfs creates on a new volume.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Which archive, and where to.
 #[derive(Clone, Debug, Args)]
 pub struct RestoreArguments {
-    /// An archive that `highwater backup` has written
+    /// Archive written by `highwater backup`
     #[arg(value_name = "ARCHIVE")]
     archive: PathBuf,
-    /// The new log directory, once for each that the archive has; must be empty, or the unfinished one of the same archive
+    /// Log directory to restore into; repeat for each log directory in the archive. It must be
+    /// empty or hold an interrupted restore of the same archive
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
     data_dir: Vec<PathBuf>,
-    /// Leave out what was written or changed after this point in time, such as 2026-05-01T14:02:00 or 2026-05-01T14:02+02:00
+    /// Restore to this point in time, such as 2026-05-01T14:02:00 (UTC) or 2026-05-01T14:02+02:00,
+    /// discarding later records and metadata changes
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     at: Option<Timestamp>,
-    /// With --at: go on where the archive does not have everything of that time any more
+    /// With --at, continue even if the archive no longer has all data from that time
     #[arg(long, requires = "at")]
     incomplete: bool,
-    /// Only read the archive and compare everything with its checksums
+    /// Verify the checksums of the archive without restoring it
     #[arg(long, conflicts_with_all = ["data_dir", "at"])]
     check: bool,
 }
 
-/// Why there is no directory.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 enum RestoreError {
-    /// There is something already.
+    /// The target directories or the requested point in time cannot be used.
     #[error("{0}")]
     Refused(String),
-    /// It is not what was written.
+    /// The archive is corrupt or truncated.
     #[error("{}: {reason}", .path.display())]
-    Damaged {
-        /// The archive.
-        path: PathBuf,
-        /// In words.
-        reason: String,
-    },
-    /// The disk.
+    Damaged { path: PathBuf, reason: String },
     #[error("{}: {source}", .path.display())]
-    Io {
-        /// What was read or written.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 impl RestoreError {
@@ -106,7 +97,7 @@ pub(in crate::cli) fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     if arguments.archive == Path::new(STANDARD_STREAM) {
-        let text = "an archive is not read from standard input: save it to a file, and name that";
+        let text = "cannot restore from standard input; save the archive to a file first";
         return Err(CommandError::Usage(text.to_owned()));
     }
     let env = Env::system();
@@ -127,20 +118,20 @@ pub(in crate::cli) fn run(
 fn say_rewound(at: Timestamp, rewound: &Rewound, out: &mut dyn Write) -> io::Result<()> {
     writeln!(
         out,
-        "taken back to {}: {} records of {} partitions were left out",
+        "restored to {}: discarded {} later records from {} partitions",
         format_timestamp(at),
         rewound.records,
         rewound.logs
     )?;
     if !rewound.topics.is_empty() {
         let topics: Vec<&str> = rewound.topics.iter().map(String::as_str).collect();
-        writeln!(out, "created later, and left out: {}", topics.join(", "))?;
+        writeln!(out, "discarded topics or partitions created later: {}", topics.join(", "))?;
     }
     for line in &rewound.missing {
         writeln!(out, "missing: {line}")?;
     }
     for line in &rewound.doubts {
-        writeln!(out, "clocks of producers contradict each other in {line}")?;
+        writeln!(out, "producer timestamps are out of order in {line}")?;
     }
     Ok(())
 }
@@ -164,7 +155,7 @@ fn restore(
         return Err(count_of_directories(&manifest, roots));
     }
     if found.identities.len() != roots.len() {
-        return Err(damaged(archive, "it has no meta.properties".to_owned()));
+        return Err(damaged(archive, "the archive has no meta.properties".to_owned()));
     }
     sweep(files, roots, &manifest)?;
     let rewound = match arguments.at {
@@ -181,7 +172,8 @@ fn restore(
         let path = roots[*root].join(MetaProperties::FILE_NAME);
         write_atomically(files, &path, identity).map_err(RestoreError::at(&path))?;
     }
-    // Not before all have theirs, so that a restore that is interrupted here goes on as well.
+    // The markers are removed only once every directory has its `meta.properties`, so that a
+    // restore interrupted at this point can still be resumed.
     for directory in roots {
         let path = directory.join(MARKER);
         files.remove_file(&path).map_err(RestoreError::at(&path))?;
@@ -225,7 +217,7 @@ fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
 
 fn count_of_directories(manifest: &Manifest, roots: &[PathBuf]) -> RestoreError {
     RestoreError::Refused(format!(
-        "the archive is of {} log directories, and {} are given: give one --data-dir for each",
+        "the archive has {} log directories but {} were specified; pass one --data-dir for each",
         manifest.directories,
         roots.len()
     ))
@@ -235,7 +227,7 @@ fn damaged(archive: &Path, reason: String) -> RestoreError {
     RestoreError::Damaged { path: archive.to_owned(), reason: printable(&reason).into_owned() }
 }
 
-/// Takes an empty directory, or the one that was begun with this archive.
+/// Claims an empty directory, or one that holds an interrupted restore of the same archive.
 fn claim(
     files: &dyn FileSystem,
     archive: &Path,
@@ -249,7 +241,8 @@ fn claim(
     match files.read(&path).map_err(failed())? {
         Some(found) if found == mark => Ok(()),
         Some(_) => Err(RestoreError::Refused(format!(
-            "{} holds the unfinished restore of another archive: remove it, or choose an empty directory",
+            "{} holds an unfinished restore of another archive; remove it or choose an empty \
+             directory",
             directory.display()
         ))),
         None if files
@@ -274,16 +267,16 @@ fn marker(file: &dyn File) -> io::Result<Vec<u8>> {
     Ok(json!({ "archiveBytes": file.len()?, "headCrc32c": crc }).to_string().into_bytes())
 }
 
-/// What the archive really holds.
+/// The actual contents of an archive, to be compared with its manifest.
 #[derive(Debug, Default)]
 struct Unpacked {
     members: Vec<Member>,
     manifest: Option<Vec<u8>>,
-    /// `meta.properties` of each log directory.
+    /// The `meta.properties` of each log directory.
     identities: BTreeMap<usize, Vec<u8>>,
 }
 
-/// Reads it once, writing what is missing in the directory.
+/// Reads the archive once and extracts its files into `log_dirs`, if any are given.
 fn unpack(
     files: &dyn FileSystem,
     archive: &Path,
@@ -294,21 +287,29 @@ fn unpack(
     let progress = Progress::for_copy(if roots.is_empty() { "checked" } else { "restored" }, len);
     let reader =
         BufReader::with_capacity(CHUNK_BYTES, ArchiveReader { file, position: 0, progress });
-    let broken = |error: io::Error| damaged(archive, format!("it is damaged or cut off: {error}"));
+    let broken = |error: io::Error| {
+        damaged(archive, format!("the archive is damaged or truncated: {error}"))
+    };
     let decoder = Decoder::with_buffer(reader).map_err(broken)?;
     let mut tar = tar::Archive::new(decoder);
     let mut unpacked = Unpacked::default();
     let mut entries = tar.entries().map_err(broken)?.raw(true);
     while let Some((path, mut entry)) = next_member(&mut entries).map_err(broken)? {
         if unpacked.manifest.is_some() {
-            return Err(damaged(archive, format!("{} does not belong there", path.display())));
+            return Err(damaged(
+                archive,
+                format!("unexpected file {} in the archive", path.display()),
+            ));
         }
         let Some((root, inside)) = split(&path) else {
-            return Err(damaged(archive, format!("{} does not belong there", path.display())));
+            return Err(damaged(
+                archive,
+                format!("unexpected file {} in the archive", path.display()),
+            ));
         };
         let target = match roots {
             [] => None,
-            // Verified once the archive has said how many there are.
+            // The number of directories is checked later, against the manifest.
             roots => roots.get(root).map(|root| root.join(inside)),
         };
         let place = Place { root, inside, target };
@@ -317,16 +318,17 @@ fn unpack(
     Ok(unpacked)
 }
 
-/// Where a member belongs.
+/// The destination of a member.
 struct Place<'a> {
     root: usize,
-    /// In the log directory.
+    /// The path relative to the log directory.
     inside: &'a Path,
-    /// `None` if nothing is to be written.
+    /// `None` if the member is only verified.
     target: Option<PathBuf>,
 }
 
-/// The log directory of a path, and the path in it: a file of the directory or of a partition in it, and nowhere else.
+/// Splits an archive path into a log directory index and a relative path. Returns `None` unless it
+/// names a file directly in the log directory or in one of its partition directories.
 fn split(path: &Path) -> Option<(usize, &Path)> {
     let first = path.components().next()?.as_os_str();
     let root = first.to_str().and_then(manifest::root_of);
@@ -374,7 +376,8 @@ fn member(
     Ok(())
 }
 
-/// Where the bytes of a member go: into a file, or nowhere if the archive is only checked.
+/// Checksums the contents of a member and, unless the archive is only verified, writes them to a
+/// file.
 struct Sink {
     target: Option<Target>,
     position: u64,
@@ -384,8 +387,8 @@ struct Sink {
 struct Target {
     path: PathBuf,
     file: Arc<dyn File>,
-    /// Has its name already. It is written again: after a failed sync, bytes that look right may
-    /// be only in the page cache.
+    /// Whether the file already exists under its final name. It is rewritten anyway: after a failed
+    /// sync, data that reads correctly may exist only in the page cache.
     is_there: bool,
 }
 
@@ -415,7 +418,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Length and checksum of what came.
+    /// Returns the length and checksum of the member.
     fn finish(self, files: &dyn FileSystem) -> io::Result<(u64, u32)> {
         if let Some(target) = &self.target {
             target.file.set_len(self.position)?;
@@ -431,27 +434,27 @@ fn temporary(path: &Path) -> PathBuf {
     with_suffix(path, ".tmp")
 }
 
-/// The manifest, if the archive holds just what it says.
+/// Returns the manifest if it matches the members that were found.
 fn verify(found: &Unpacked) -> Result<Manifest, String> {
     let Some(bytes) = &found.manifest else {
-        return Err(format!("it is not whole: there is no {}", manifest::FILE_NAME));
+        return Err(format!("the archive is incomplete: {} is missing", manifest::FILE_NAME));
     };
     let manifest = Manifest::decode(bytes).map_err(|e| format!("{}: {e}", manifest::FILE_NAME))?;
     for (said, is) in manifest.members.iter().zip(&found.members) {
         if said != is {
             return Err(format!(
-                "{} is not what was written: expected {said:?}, found {is:?}",
+                "{} does not match the manifest: expected {said:?}, found {is:?}",
                 is.path
             ));
         }
     }
     match manifest.members.len() == found.members.len() {
         true => Ok(manifest),
-        false => Err("there are more or fewer files than were written".to_owned()),
+        false => Err("the number of files does not match the manifest".to_owned()),
     }
 }
 
-/// Removes what an interrupted restore left that is not in the archive.
+/// Removes files that an interrupted restore created and that are not in the archive.
 fn sweep(
     files: &dyn FileSystem,
     roots: &[PathBuf],
@@ -480,7 +483,7 @@ fn directories(files: &dyn FileSystem, root: &Path) -> io::Result<Vec<String>> {
     Ok(entries.filter(|e| e.kind == EntryKind::Directory).map(|entry| entry.name).collect())
 }
 
-/// Makes a log directory durable with all partitions in it.
+/// Syncs a log directory, its partition directories and all their files.
 fn sync_all(files: &dyn FileSystem, root: &Path) -> io::Result<()> {
     let mut paths = vec![root.to_owned()];
     paths.extend(directories(files, root)?.into_iter().map(|name| root.join(name)));
@@ -493,7 +496,7 @@ fn sync_all(files: &dyn FileSystem, root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The archive from its start on.
+/// Reads the archive sequentially and reports progress.
 struct ArchiveReader {
     file: Arc<dyn File>,
     position: u64,

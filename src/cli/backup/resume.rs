@@ -1,15 +1,17 @@
-//! `ARCHIVE.progress` beside `ARCHIVE.partial`: what the archive is to hold, and how far that has come.
+//! `ARCHIVE.progress`, stored next to `ARCHIVE.partial`: the plan of a backup and how much of it is
+//! done.
 //!
-//! Lines of JSON. The first is the plan: `version` 3, the manifest without its members, and
-//! `sources`, an array of one of these each, where `root` says which log directory:
+//! The file consists of JSON lines. The first is the plan: `version` 3, the manifest without its
+//! members, and `sources`, an array with one of these entries per file (`root` is the index of the
+//! log directory):
 //!
-//! - `[root, path, "prefix", bytes, CRC-32C of the last 4096 of them, may expire, synced offset]`
+//! - `[root, path, "prefix", length, CRC-32C of its last 4096 bytes, may expire, recovery point]`
 //! - `[root, path, "whole", topic id or null]`
 //! - `[root, path, "held", base64]`
 //!
-//! Each line after it has `archive`, the synced length, and the `members` and `problems` that were
-//! added since the line before. An incomplete line is ignored. Version 2 lacks `problems`, the topic
-//! id and the last two fields of a prefix.
+//! Each later line has `archive`, the synced length of the archive, and the `members` and
+//! `problems` added since the previous line. An incomplete line is ignored. Version 2 lacks
+//! `problems`, the topic id and the last two fields of a prefix.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,27 +31,27 @@ use crate::types::Offset;
 
 const VERSION: u64 = 3;
 
-/// How much is written between two lines.
+/// How many archive bytes are written between two progress lines.
 pub(super) const SYNC_BYTES: u64 = 64 * 1024 * 1024;
 
-/// An archive that is not whole yet.
+/// The progress file of an unfinished backup.
 #[derive(Debug)]
 pub(super) struct Resume {
     file: Arc<dyn File>,
-    /// End of the last whole line.
+    /// The end of the last complete line.
     position: u64,
-    /// Length of the archive that counts.
+    /// The synced length of the partial archive.
     pub archive_bytes: u64,
-    /// In it, absent ones included.
+    /// The members in the synced part of the archive, including absent ones.
     pub done: Vec<Member>,
     recorded: usize,
-    /// Of an interrupted backup.
+    /// The planned files; set only when an interrupted backup was loaded.
     pub sources: Vec<Source>,
-    /// With the problems that are recorded.
+    /// The planned manifest with the problems recorded so far.
     pub manifest: Manifest,
 }
 
-/// The archive until it is whole.
+/// The path of the archive while it is incomplete.
 pub(super) fn partial(archive: &Path) -> PathBuf {
     with_suffix(archive, ".partial")
 }
@@ -59,7 +61,8 @@ fn progress(archive: &Path) -> PathBuf {
 }
 
 impl Resume {
-    /// Finds an interrupted backup; one without a plan has not written anything.
+    /// Loads an interrupted backup. Returns `None` if there is no complete plan, in which case
+    /// nothing was archived yet.
     pub fn open(files: &dyn FileSystem, archive: &Path) -> io::Result<Option<Self>> {
         let path = progress(archive);
         let Some(bytes) = files.read(&path)? else { return Ok(None) };
@@ -99,7 +102,8 @@ impl Resume {
     pub fn restore_plan(&mut self, roots: &Roots) -> Result<Plan, BackupError> {
         if self.manifest.directories != roots.paths.len() {
             return Err(BackupError::Refused(format!(
-                "the interrupted backup is of {} log directories: name them as before, or --restart begins again",
+                "the interrupted backup has {} log directories; specify the same directories, or \
+                 use --restart to start over",
                 self.manifest.directories
             )));
         }
@@ -115,7 +119,7 @@ impl Resume {
         Ok(Plan { sources, manifest: self.manifest.clone() })
     }
 
-    /// Writes the plan down before anything else.
+    /// Creates the progress file and syncs the plan to it, before anything is archived.
     pub fn begin(files: &dyn FileSystem, archive: &Path, plan: &Plan) -> io::Result<Self> {
         let path = progress(archive);
         create_private(&path)?;
@@ -134,7 +138,7 @@ impl Resume {
         Ok(resume)
     }
 
-    /// The first `bytes` of the archive hold the members of `manifest`.
+    /// Records that the first `bytes` of the archive hold the members of `manifest`.
     pub fn record(&mut self, manifest: &Manifest, bytes: u64) -> io::Result<()> {
         let members = manifest.members[self.recorded..].iter().map(Member::to_json);
         let members: Vec<Value> = members.collect();
@@ -145,7 +149,7 @@ impl Resume {
         Ok(())
     }
 
-    /// Removes it, and the archive that it is of.
+    /// Removes the progress file and the partial archive.
     pub fn forget(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
         for path in [progress(archive), partial(archive)] {
             files.remove_if_there(&path)?;

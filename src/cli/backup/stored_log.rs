@@ -1,4 +1,4 @@
-//! A log that was restored and that no broker has opened yet: segments without indexes.
+//! A restored log that no broker has opened yet: segments without indexes.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -17,7 +17,8 @@ use crate::types::{
     TransactionVersion,
 };
 
-/// Most that a batch may be decompressed to; it passes through a window.
+/// The limit on the decompressed size of a batch. Decompression is streamed, so this does not bound
+/// memory.
 const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
 const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
@@ -40,26 +41,26 @@ pub(super) struct StoredLog<'a> {
     segments: Vec<Offset>,
 }
 
-/// How a log goes on.
+/// The state at the end of a log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ending {
-    /// Offset of the next record.
+    /// The log end offset.
     pub next: Offset,
-    /// Where the next batch goes.
+    /// The byte position of the next batch in the last segment.
     position: u64,
     epoch: LeaderEpoch,
     /// Producers with an open transaction.
     pub open: BTreeMap<ProducerId, Open>,
-    /// When the transaction before it ended.
+    /// The timestamp of each producer's last transaction marker.
     marked: BTreeMap<ProducerId, Timestamp>,
 }
 
 /// An open transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
-    /// With the epoch of what was written last.
+    /// The producer, with the epoch of its last batch.
     pub producer: ProducerIdAndEpoch,
-    /// Time of the marker before it.
+    /// The timestamp of the producer's previous transaction marker.
     pub after: Timestamp,
 }
 
@@ -76,7 +77,8 @@ impl<'a> StoredLog<'a> {
         Ok(Self { files, directory: directory.to_owned(), segments })
     }
 
-    /// All batches in order, with where each ends. What lies behind damage is left out, as recovery does.
+    /// Visits all batches in order with their end positions. Like recovery, it stops at the first
+    /// invalid batch.
     pub fn walk<E: From<io::Error>>(
         &self,
         mut visit: impl FnMut(Place, &StoredBatch<'_>) -> Result<(), E>,
@@ -98,7 +100,7 @@ impl<'a> StoredLog<'a> {
         Ok(())
     }
 
-    /// Cuts it off at `end`; `None` is its start. The newest goes first.
+    /// Truncates the log at `end`, or to zero length for `None`. Segments are deleted newest first.
     pub fn cut(&self, end: Option<Place>) -> io::Result<()> {
         let end = end.unwrap_or(Place { segment: 0, position: 0 });
         for base in self.segments.iter().skip(end.segment + 1).rev() {
@@ -108,7 +110,7 @@ impl<'a> StoredLog<'a> {
         self.open(*last, OpenMode::Existing)?.set_len(end.position)
     }
 
-    /// What the log ends with. Reads all of it.
+    /// Scans the whole log and returns the state at its end.
     pub fn ending(&self) -> io::Result<Ending> {
         let mut ending = Ending {
             next: self.segments.last().copied().unwrap_or(Offset::ZERO),
@@ -142,7 +144,7 @@ impl<'a> StoredLog<'a> {
         Ok(ending)
     }
 
-    /// Ends the transactions of `producers`, as an abort of their coordinator would.
+    /// Appends an abort marker for each of `producers`, as their coordinator would.
     pub fn abort(
         &self,
         ending: &mut Ending,
@@ -168,8 +170,9 @@ impl<'a> StoredLog<'a> {
         self.open(*last, OpenMode::Existing)?.write_all_at(&bytes, begin)
     }
 
-    /// Keys that have a record behind `end`, below `cleaned`, and none before: compaction may have taken one. Holds the keys
-    /// behind `end` in memory.
+    /// Counts the keys that have a record after `end` and below the offset `cleaned`, but none
+    /// before `end`. Compaction may have removed an earlier value of these keys. Holds the keys
+    /// after `end` in memory.
     pub fn superseded(&self, end: Option<Place>, cleaned: Offset) -> io::Result<u64> {
         let (mut behind, mut is_behind) = (HashSet::new(), end.is_none());
         self.walk(|place, batch| {
@@ -194,7 +197,7 @@ impl<'a> StoredLog<'a> {
         Ok(behind.len() as u64)
     }
 
-    /// Makes it begin at `start`, behind its end, without a record.
+    /// Replaces the log with an empty one that starts at `start`, which is beyond its end.
     pub fn begin_at(&self, start: Offset) -> io::Result<()> {
         for base in self.segments.iter().rev() {
             self.files.remove_file(&self.path(*base))?;
@@ -202,7 +205,7 @@ impl<'a> StoredLog<'a> {
         self.files.open(&self.path(start), OpenMode::CreateOrTruncate).map(drop)
     }
 
-    /// Takes what lies beside the segments back to `next`.
+    /// Removes the producer snapshots and leader epochs beyond the log end offset `next`.
     pub fn trim_beside(&self, next: Offset) -> io::Result<()> {
         for entry in self.files.list(&self.directory)? {
             let of = entry.name.strip_suffix(".snapshot").and_then(|stem| stem.parse::<i64>().ok());
@@ -212,7 +215,7 @@ impl<'a> StoredLog<'a> {
         }
         let path = self.directory.join(EPOCHS_FILE);
         let Some(bytes) = self.files.read(&path)? else { return Ok(()) };
-        // A damaged one is made again from the log.
+        // The broker rebuilds a corrupt leader epoch checkpoint from the log.
         let Ok(mut epochs) = leader_epochs::decode(&bytes) else { return Ok(()) };
         epochs.retain(|epoch| epoch.start < next);
         write_atomically(self.files, &path, &leader_epochs::encode(&epochs))
@@ -227,7 +230,7 @@ impl<'a> StoredLog<'a> {
     }
 }
 
-/// Keys and values of the records of a batch that can be read. A marker has none of interest.
+/// Visits the key and value of each readable record in a batch. Control batches are skipped.
 pub(super) fn each_record(batch: &StoredBatch<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) {
     let Some(header) = batch.header().filter(|header| !header.is_control()) else { return };
     let bytes = &batch.bytes()[HEADER_LEN..];

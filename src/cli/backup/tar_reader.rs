@@ -1,15 +1,15 @@
-//! Reads the members of a tar archive with a bound on their names. The tar crate's own reader holds
-//! a long name in memory whatever length its header claims.
+//! Reads the members of a tar archive with a limit on the length of their names. The `tar` crate's
+//! own reader buffers a long name of whatever length its header claims.
 
 use std::io::{self, Read};
 use std::path::PathBuf;
 
 use tar::{Entries, Entry};
 
-/// Three path components of 255 bytes fit.
+/// Enough for three path components of 255 bytes.
 const NAME_BYTES_MAX: u64 = 1024;
 
-/// The next file with its path. `entries` must be in raw mode.
+/// Returns the next file and its path. `entries` must be in raw mode.
 pub(super) fn next_member<'a, R: Read>(
     entries: &mut Entries<'a, R>,
 ) -> io::Result<Option<(PathBuf, Entry<'a, R>)>> {
@@ -18,7 +18,9 @@ pub(super) fn next_member<'a, R: Read>(
     if entry.header().entry_type().is_gnu_longname() {
         if entry.size() > NAME_BYTES_MAX {
             let bytes = entry.size();
-            return Err(invalid(format!("a name has {bytes} bytes, more than {NAME_BYTES_MAX}")));
+            return Err(invalid(format!(
+                "a file name of {bytes} bytes exceeds the limit of {NAME_BYTES_MAX}"
+            )));
         }
         let mut name = String::new();
         entry.read_to_string(&mut name)?;

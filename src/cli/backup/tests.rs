@@ -1,4 +1,4 @@
-//! What the broker does to the files between the plan and the copy.
+//! Tests changes that the broker makes to files after they are planned and before they are copied.
 
 #![allow(clippy::disallowed_methods, reason = "real files")]
 
@@ -16,7 +16,7 @@ use crate::types::{BrokerId, Offset, Timestamp};
 
 const LOG: &str = "t-0";
 
-/// One log of five segments, of which the newest `pinned` are pinned.
+/// A plan for one log of five segments, of which the newest `pinned` are pinned.
 struct Planned {
     directory: TempDir,
     roots: Roots,
@@ -64,7 +64,7 @@ impl Planned {
         self.path(&format!("{base:020}.log"))
     }
 
-    /// The files of the log in the archive, without leading zeros.
+    /// Copies the plan and returns the archived file names of the log, without leading zeros.
     fn copy(self) -> Result<Vec<String>, BackupError> {
         let mut out = Vec::new();
         let archive = ArchiveWriter::stream(&mut out, 1);

@@ -1,15 +1,15 @@
-//! Checks the batches of a segment while its bytes pass into the archive.
+//! Verifies the batches of a segment while it is copied into the archive.
 
 use crate::log::scan::{Framing, StoredBatch, frame};
 use crate::types::Offset;
 
-/// A larger batch is not held in memory, and the rest of its segment is not checked.
+/// A larger batch is not buffered, and the rest of its segment is not verified.
 const BATCH_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct SegmentCheck {
     bytes: u64,
-    /// Where `pending` begins.
+    /// The position of `pending` in the segment.
     position: u64,
     /// The start of a batch whose end has not been read yet.
     pending: Vec<u8>,
@@ -27,12 +27,12 @@ enum State {
 }
 
 impl SegmentCheck {
-    /// For a segment of `bytes` that begins at offset `base`.
+    /// Creates a check for a segment of length `bytes` with base offset `base`.
     pub fn new(base: Offset, bytes: u64) -> Self {
         Self { bytes, position: 0, pending: Vec::new(), next_offset: base, state: State::Checking }
     }
 
-    /// The next bytes of the segment.
+    /// Processes the next bytes of the segment.
     pub fn feed(&mut self, bytes: &[u8]) {
         if self.state == State::Checking {
             let mut pending = std::mem::take(&mut self.pending);
@@ -46,7 +46,7 @@ impl SegmentCheck {
         }
     }
 
-    /// What is wrong with the segment, which must reach the offset `synced`.
+    /// Describes the problem with the segment, if any. It must reach the offset `recovery_point`.
     pub fn finish(self, synced: Offset) -> Option<String> {
         let (position, end) = (self.position, self.next_offset);
         match self.state {
@@ -56,14 +56,14 @@ impl SegmentCheck {
                 Some(format!("the log ends at offset {end}, but was synced up to {synced}"))
             }
             State::Checking if !is_zero(&self.pending) => Some(format!(
-                "incomplete batch at byte {position} of {}: a crash during a write, or damage",
+                "incomplete batch at byte {position} of {}: torn write or corruption",
                 self.bytes
             )),
             State::Checking | State::Zeros => None,
         }
     }
 
-    /// The length of the valid batches at the start of `bytes`.
+    /// Returns the total length of the valid batches at the start of `bytes`.
     fn check_batches(&mut self, bytes: &[u8]) -> usize {
         let mut checked = 0;
         while let Some(batch) = StoredBatch::first(&bytes[checked..]) {
@@ -142,7 +142,7 @@ mod tests {
             for bit in 0..8 {
                 let mut bytes = whole.clone();
                 bytes[at] ^= 1 << bit;
-                // No checksum covers the base offset and the leader epoch.
+                // The checksum does not cover the base offset and the leader epoch.
                 let is_covered = !matches!(at % len, 0..8 | 12..16);
                 assert!(problem(&bytes, 50, 0).is_some() || !is_covered, "byte {at}, bit {bit}");
             }

@@ -1,4 +1,4 @@
-//! A start that changes nothing, and what it finds.
+//! Runs the broker's startup on an in-memory overlay of the disk and collects the findings.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,10 +18,10 @@ use crate::observe::{Health, OfflineDirectory};
 use crate::storage::{DirectoryName, LastStop};
 use crate::types::PartitionIndex;
 
-/// Where Kafka keeps the state of share groups.
+/// The topic in which Kafka stores the state of share groups.
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 
-/// Understands the directories, opens them on an overlay, and asks the broker that comes of it.
+/// Runs the preflight checks, opens the broker on an overlay and inspects it.
 pub(super) fn run(
     disk: &Arc<dyn FileSystem>,
     node: &NodeArguments,
@@ -40,7 +40,7 @@ pub(super) fn run(
         let looked = Arc::clone(&broker);
         report.damage = read_all_logs(disk, &broker);
         let found = crate::env::spawn_blocking(move || open_partitions(&looked)).await;
-        report.opened(found.expect("a panic here is one of the code that was tried"));
+        report.opened(found.expect("opening the partitions does not panic"));
         ask_coordinators(&broker, &mut report).await;
         add_health(&broker.health, &mut report);
         Ok(())
@@ -60,14 +60,14 @@ fn reasons(refused: StartError) -> Vec<String> {
     }
 }
 
-/// What is known before anything is opened.
+/// The part of the report that is known before any log is opened.
 fn understood(understanding: &Understanding) -> Report {
     let image = understanding.image();
     let directory = |(at, found): (usize, &crate::storage::FoundDirectory)| DirectoryFound {
         path: found.path().to_owned(),
         id: found.directory_id(),
         stop: match found.last_stop() {
-            // Marks are of logs.
+            // The clean shutdown marker applies only to directories with partition logs.
             _ if at == 0 && understanding.is_metadata_alone() => "metadata only",
             LastStop::Fresh => "empty",
             LastStop::Clean(_) => "clean",
@@ -102,7 +102,7 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
     for topic in topics {
         for index in (0..).map(PartitionIndex::new).take(topic.partitions.len()) {
             opened.partitions += 1;
-            // One that nothing was ever written to has no directory yet, and gets none here.
+            // A partition that was never written to has no directory yet; do not create one.
             if !broker.partitions.holds(topic, index) {
                 continue;
             }
@@ -117,12 +117,10 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
                     let offsets = view.log_end.get() - view.log_start.get();
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();
-                    // What it finds becomes a note of `Health`.
+                    // The verification reports its findings as `Health` notes.
                     if let Err(error) = view.verify_side_files() {
                         let name = partition.name();
-                        broker
-                            .health
-                            .note(name, format!("its indexes cannot be verified: {error}"));
+                        broker.health.note(name, format!("cannot verify the indexes: {error}"));
                     }
                 }
                 Err(error) => opened.failures.push(format!("{}-{index}: {error}", topic.name)),
@@ -132,24 +130,25 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
     opened
 }
 
-/// A start reads only the ends of the logs. Blocks; nothing else runs on this thread.
+/// Scans every log in full, because startup reads only their ends. Blocks, but nothing else runs on
+/// this thread.
 fn read_all_logs(disk: &Arc<dyn FileSystem>, broker: &Broker) -> Vec<String> {
     let mut damage = Vec::new();
     for log in broker.partitions.stored_logs() {
-        // A move that the trial start has finished has this name only on its overlay.
+        // A future log that the dry run has promoted has this name only on the overlay.
         let files = if matches!(disk.stat(&log.path), Ok(None)) { &broker.env.files } else { disk };
         let findings = match find_damage(files, &log) {
             Ok(found) => {
                 found.iter().flat_map(|it| &it.findings).map(ToString::to_string).collect()
             }
-            Err(error) => vec![format!("reading it failed: {error}")],
+            Err(error) => vec![format!("cannot read the log: {error}")],
         };
         damage.extend(findings.iter().map(|finding| format!("{}: {finding}", log.name)));
     }
     damage
 }
 
-/// What `/readyz` would list.
+/// Adds the problems and notes that `/readyz` would list.
 fn add_health(health: &Health, report: &mut Report) {
     let subjects = report.failures.iter().filter_map(|failure| failure.split_once(": "));
     let known: BTreeSet<String> = subjects.map(|(subject, _)| subject.to_owned()).collect();
@@ -157,7 +156,7 @@ fn add_health(health: &Health, report: &mut Report) {
     let others = health.problems().into_iter().filter(|(subject, _)| !known.contains(subject));
     report.failures.extend(others.map(line));
     for OfflineDirectory { path, reason } in health.offline() {
-        report.failures.push(format!("the log directory {}: {reason}", path.display()));
+        report.failures.push(format!("log directory {}: {reason}", path.display()));
     }
     report.notes = health.notes().into_iter().map(line).collect();
 }
@@ -187,11 +186,13 @@ async fn ask_coordinators(broker: &Arc<Broker>, report: &mut Report) {
     report.transactions.sort_by(|a, b| a.id.cmp(&b.id));
     let failed = [("groups", lags.shards_failed), ("transactions", open.shards_failed)];
     for (what, shards) in failed.into_iter().filter(|(_, shards)| *shards > 0) {
-        report.failures.push(format!("{shards} partitions with {what} cannot be read"));
+        report
+            .failures
+            .push(format!("{shards} coordinator partitions for {what} cannot be loaded"));
     }
 }
 
-/// What the start would have done to the files beside its own book-keeping.
+/// Adds the repairs that startup made on the overlay, ignoring its routine bookkeeping.
 fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandError> {
     let killed = report.directories.iter().any(|directory| directory.stop == "unclean");
     for (path, change) in overlay.changes()? {
@@ -199,7 +200,7 @@ fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandErro
         let path = path.display();
         match change {
             Change::Cut(before, after) if is_log(&name) => report.repairs.push(format!(
-                "cut {} bytes off the end of {path}, which is {before} bytes long",
+                "truncate {} bytes from the end of {path}, which is {before} bytes long",
                 before - after
             )),
             Change::RenamedTo(to) if is_log(&name) || to.to_string_lossy().ends_with("-stray") => {
@@ -214,12 +215,13 @@ fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandErro
                     .push(format!("write {path}, without which Kafka sets the partition aside"));
             }
             Change::Removed if name.ends_with("-checkpoint") => {
-                report.repairs.push(format!("take {path} away, which is damaged"));
+                report.repairs.push(format!("remove {path}, which is damaged"));
             }
-            // An empty index of transactions only says that there are none.
+            // An empty transaction index only records that there are no aborted transactions.
             Change::Created(0) => {}
             Change::Created(_) | Change::Rewritten(..) if is_index(&name) => {
-                // After a kill the end of every log is looked through, and its indexes are made anew.
+                // After an unclean shutdown, recovery rebuilds the indexes at the end of every log.
+                // That is routine, so they are only counted.
                 if killed {
                     report.rebuilt += 1
                 } else {

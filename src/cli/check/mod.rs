@@ -1,7 +1,9 @@
-//! `highwater check`: what a stopped node's directory holds, what a start here would do about it, and what it cannot serve.
+//! `highwater check`: reports what a stopped node's log directories contain, what startup would
+//! repair, and what cannot be served.
 //!
-//! It starts the broker, without its ports, on an overlay of the disk: the very code of a start reads everything, and what it
-//! writes stays in memory. So there is one understanding of a directory, and nothing is written.
+//! The command starts the broker, without listeners, on an overlay of the disk. The real startup
+//! code reads everything, and its writes stay in memory, so the report cannot diverge from a real
+//! startup and nothing is modified.
 
 mod dry_run;
 mod report;
@@ -16,23 +18,22 @@ use super::CommandError;
 use super::stopped_node::NodeArguments;
 use crate::env::{Disk, FileSystem};
 
-/// Which directories.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Every batch is read and nothing is written. The exit code is 0 if a start would
+Every batch is read and nothing is written. The exit code is 0 if the broker would \
 serve everything, and 1 if something is damaged or would not be served.
 
 Examples:
-  # A stopped node with one log directory
+  # a stopped node with one log directory
   highwater check /var/lib/kafka
-  # A node with two; either may hold the metadata
+  # a node with two; either may hold the metadata log
   highwater check /disk1/kafka /disk2/kafka
-  # The log.dirs that the file names
+  # the log.dirs of a configuration file
   highwater check --config server.properties")]
 pub struct CheckArguments {
     #[command(flatten)]
     node: NodeArguments,
-    /// Print one JSON object
+    /// Print the report as one JSON object
     #[arg(long)]
     json: bool,
 }
@@ -41,7 +42,7 @@ pub(super) fn run(arguments: &CheckArguments, out: &mut dyn Write) -> Result<(),
     let disk: Arc<dyn FileSystem> = Arc::new(Disk);
     let loaded = arguments.node.load(disk.as_ref())?;
     for warning in loaded.all_warnings() {
-        // Standard output may be JSON; a closed standard error is no reason to fail.
+        // Standard output may be JSON, so warnings go to standard error, which may be closed.
         let _ = writeln!(std::io::stderr(), "warning: {warning}");
     }
     let report = dry_run::run(&disk, &arguments.node, loaded.settings)?;
@@ -53,7 +54,7 @@ pub(super) fn run(arguments: &CheckArguments, out: &mut dyn Write) -> Result<(),
     match report.verdict() {
         Ok(()) => Ok(()),
         Err(verdict) => {
-            // What was found goes first.
+            // Print the report before the error.
             out.flush()?;
             Err(CommandError::Failed(verdict))
         }

@@ -1,4 +1,4 @@
-//! What a check has found, as text and as JSON.
+//! The report of `highwater check`, and its text and JSON formats.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -11,27 +11,27 @@ use crate::cli::output::table::{Table, printable};
 use crate::metadata::METADATA_VERSION;
 use crate::types::{BrokerId, DirectoryId};
 
-/// Everything.
+/// The findings of a check.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    /// `None` if it could not be read.
+    /// `None` if the metadata could not be read.
     pub(super) metadata: Option<Metadata>,
     pub(super) directories: Vec<DirectoryFound>,
     pub(super) opened: Opened,
     pub(super) groups: Vec<GroupFound>,
-    /// Those that are open or on their way to an end.
+    /// The transactions that are not complete.
     pub(super) transactions: Vec<TransactionFound>,
-    /// Why a start would refuse all of it.
+    /// The reasons why the broker would refuse to start.
     pub(super) refusals: Vec<String>,
-    /// What else would not be served.
+    /// The partitions, coordinators and log directories that would be offline.
     pub(super) failures: Vec<String>,
-    /// Damaged and missing records, whether or not a start would notice them.
+    /// Damaged and missing records, whether or not startup would detect them.
     pub(super) damage: Vec<String>,
-    /// What a start would follow or rebuild, and list in `/readyz`.
+    /// Conditions that startup would handle and list in `/readyz`.
     pub(super) notes: Vec<String>,
-    /// What a start would do about damage.
+    /// The repairs that startup would make.
     pub(super) repairs: Vec<String>,
-    /// Index files that every start after a kill makes anew.
+    /// The number of index files that startup rebuilds after any unclean shutdown.
     pub(super) rebuilt: usize,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Metadata {
     pub(super) written_by: String,
     pub(super) features: BTreeMap<String, i16>,
     pub(super) topics: usize,
-    /// There is state of share groups.
+    /// Whether the share group state topic exists.
     pub(super) share_groups: bool,
     pub(super) acls: usize,
     pub(super) scram_credentials: usize,
@@ -54,7 +54,7 @@ pub(super) struct Metadata {
 pub(super) struct DirectoryFound {
     pub(super) path: PathBuf,
     pub(super) id: Option<DirectoryId>,
-    /// `clean`, `unclean` or `empty`.
+    /// `clean`, `unclean`, `empty` or `metadata only`.
     pub(super) stop: &'static str,
     pub(super) partitions: usize,
 }
@@ -65,7 +65,7 @@ pub(super) struct GroupFound {
     pub(super) group_type: &'static str,
     pub(super) state: &'static str,
     pub(super) members: usize,
-    /// Partitions with a committed offset.
+    /// The number of partitions with a committed offset.
     pub(super) offsets: usize,
 }
 
@@ -87,7 +87,7 @@ pub(super) struct Opened {
 }
 
 impl Report {
-    /// Nothing more is known of a directory that is refused.
+    /// The report for a node on which the broker refuses to start. Nothing else is known about it.
     pub(super) fn refused(refusals: Vec<String>) -> Self {
         Self { refusals, ..Self::default() }
     }
@@ -97,16 +97,16 @@ impl Report {
         self.opened = opened;
     }
 
-    /// The error says that something is not served.
+    /// Fails with a summary if anything is damaged or would not be served.
     pub(super) fn verdict(&self) -> Result<(), String> {
         if !self.refusals.is_empty() {
-            return Err("a start would refuse this, and change nothing".to_owned());
+            return Err("the broker would refuse to start, without changing anything".to_owned());
         }
         match self.failures.len() {
             0 if self.damage.is_empty() => Ok(()),
-            0 => Err("logs are damaged: `highwater repair` shows the choices".to_owned()),
-            1 => Err("a start would serve everything but one thing".to_owned()),
-            many => Err(format!("a start would serve everything but {many} things")),
+            0 => Err("logs are damaged: `highwater repair` shows the options".to_owned()),
+            1 => Err("the broker would start with 1 failure".to_owned()),
+            many => Err(format!("the broker would start with {many} failures")),
         }
     }
 
@@ -156,11 +156,11 @@ impl Report {
         self.write_content(out)?;
         write_list(out, "Damaged or missing (see `highwater repair`)", &self.damage)?;
         write_list(out, "Notes", &self.notes)?;
-        write_list(out, "A start would repair", &self.repairs)?;
-        write_list(out, "It would not serve", &self.failures)?;
-        write_list(out, "It cannot be served", &self.refusals)?;
+        write_list(out, "Repairs at startup", &self.repairs)?;
+        write_list(out, "Offline after startup", &self.failures)?;
+        write_list(out, "Startup would be refused", &self.refusals)?;
         if self.verdict().is_ok() {
-            writeln!(out, "\nA start would serve all of this. Nothing was changed.")?;
+            writeln!(out, "\nThe broker would start and serve everything. Nothing was changed.")?;
         }
         Ok(())
     }
@@ -169,7 +169,7 @@ impl Report {
         let Some(found) = &self.metadata else { return Ok(()) };
         writeln!(
             out,
-            "node {} of the cluster {}, last run by {}",
+            "node {} of cluster {}, last run by {}",
             found.node_id,
             printable(&found.cluster_id),
             found.written_by
@@ -179,15 +179,15 @@ impl Report {
             found.features.iter().map(|(name, level)| format!("{name}={level}")).collect();
         writeln!(
             out,
-            "at the feature levels of Kafka {}, which stay: {}",
+            "feature levels of Kafka {}, which are not upgraded: {}",
             release(level),
             printable(&features.join(" "))
         )?;
         for directory in &self.directories {
             let stop = match directory.stop {
-                "clean" => "stopped cleanly",
-                "metadata only" => "holds the metadata and no log",
-                "unclean" => "not stopped cleanly: the ends of its logs will be recovered",
+                "clean" => "clean shutdown",
+                "metadata only" => "holds only the metadata log",
+                "unclean" => "unclean shutdown: log recovery will run at startup",
                 _ => "empty: will be formatted",
             };
             let id = directory.id.map_or("none".to_owned(), |id| id.to_string());
@@ -223,23 +223,28 @@ impl Report {
         if !kept.is_empty() {
             writeln!(
                 out,
-                "{}: kept for a Kafka that comes back, not acted on here",
+                "{}: preserved for a rollback to Kafka, but not enforced",
                 kept.join(", ")
             )?;
         }
         if found.share_groups {
             writeln!(
                 out,
-                "share groups: their state is kept for a Kafka that comes back, not served here"
+                "share groups: their state is preserved for a rollback to Kafka, but they are \
+                 not supported"
             )?;
         }
         if self.rebuilt > 0 {
-            writeln!(out, "{} index files will be made anew, as after every kill", self.rebuilt)?;
+            writeln!(
+                out,
+                "{} index files will be rebuilt, as after any unclean shutdown",
+                self.rebuilt
+            )?;
         }
         self.write_groups(out)?;
         let open: Vec<String> =
             self.transactions.iter().map(|open| format!("{} ({})", open.id, open.state)).collect();
-        write_list(out, "Transactions that have not ended", &open)
+        write_list(out, "Open transactions", &open)
     }
 
     fn write_groups(&self, out: &mut dyn Write) -> io::Result<()> {

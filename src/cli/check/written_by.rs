@@ -1,9 +1,9 @@
-//! Which program ran last on a directory, as far as its registration tells.
+//! Infers which program last ran on a log directory from its broker registration.
 
 use crate::metadata::{Image, METADATA_VERSION};
 use crate::types::BrokerId;
 
-/// The first level of `metadata.version` of each release, newest first.
+/// The first `metadata.version` level of each Kafka release, newest first.
 const RELEASES: [(i16, &str); 12] = [
     (34, "a version newer than 4.4"),
     (31, "4.4"),
@@ -19,10 +19,10 @@ const RELEASES: [(i16, &str); 12] = [
     (8, "3.4"),
 ];
 
-/// In words.
+/// The name and, for Kafka, the version of the program.
 pub(super) fn written_by(image: &Image, node: BrokerId) -> String {
     let Some(broker) = image.broker(node) else {
-        return "nobody yet: it was formatted, and never started on".to_owned();
+        return "no broker yet (formatted but never started)".to_owned();
     };
     let range = |name: &str| broker.features.iter().find(|feature| feature.name == name);
     let Some(version) = range(METADATA_VERSION) else { return "Apache Kafka".to_owned() };
@@ -32,7 +32,7 @@ pub(super) fn written_by(image: &Image, node: BrokerId) -> String {
     format!("Apache Kafka {}", release(version.max))
 }
 
-/// The release that a level of `metadata.version` came with.
+/// The Kafka release that introduced a `metadata.version` level.
 pub(super) fn release(level: i16) -> &'static str {
     RELEASES.iter().find(|(first, _)| level >= *first).map_or("3.3 or older", |(_, name)| name)
 }

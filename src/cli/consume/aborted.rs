@@ -1,4 +1,4 @@
-//! Tells the batches of aborted transactions from the others, as Kafka's consumer does.
+//! Filters out the batches of aborted transactions, as Kafka's consumer does.
 
 use std::collections::HashSet;
 
@@ -8,7 +8,8 @@ use crate::types::{Offset, ProducerId};
 /// The aborted transactions of one fetch response.
 #[derive(Debug)]
 pub(super) struct AbortedFilter {
-    /// Producer and first offset, the lowest last.
+    /// The producer id and first offset of each aborted transaction not reached yet, lowest offset
+    /// last.
     ahead: Vec<(ProducerId, Offset)>,
     open: HashSet<ProducerId>,
 }
@@ -19,7 +20,7 @@ impl AbortedFilter {
         Self { ahead: aborted, open: HashSet::new() }
     }
 
-    /// Takes the batches in their order.
+    /// Must be called for every batch, in offset order.
     pub fn is_aborted(&mut self, header: &BatchHeader) -> bool {
         while let Some((id, _)) = self.ahead.pop_if(|(_, first)| *first <= header.last_offset()) {
             self.open.insert(id);

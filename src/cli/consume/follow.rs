@@ -1,5 +1,5 @@
-//! `--follow`: a task and a connection for each partition, so that none waits for another. They
-//! reconnect for as long as it takes when the broker goes away.
+//! `--follow`: one task and one connection per partition, so that no partition waits for another.
+//! The tasks reconnect indefinitely if the broker goes away.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,13 @@ use crate::env;
 use crate::kafka::client::{Backoff, Client};
 use crate::types::{Offset, PartitionIndex};
 
-/// Fetches that wait to be printed; a slow reader of the output slows the fetching.
+/// The number of fetch responses queued for printing. A slow reader of the output slows down
+/// fetching.
 const FETCHES_AHEAD: usize = 4;
 
 type Followed = (PartitionIndex, Result<Decoded, FetchError>);
 
-/// Prints what comes to any of the partitions.
+/// Prints new records from all partitions as they arrive.
 pub(super) async fn follow(
     printer: &mut Printer<'_>,
     positions: Vec<(PartitionIndex, Offset)>,
@@ -62,7 +63,7 @@ async fn print_all(
     Ok(())
 }
 
-/// Ends when the printer does.
+/// Fetches one partition until the receiver is dropped.
 async fn follow_one(
     arguments: ConsumeArguments,
     partition: PartitionIndex,

@@ -1,4 +1,4 @@
-//! How a record looks on a line.
+//! Formats a record as one line of output.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::cli::record::Record;
 use crate::types::PartitionIndex;
 
-/// What is printed of a record.
+/// The output options of `consume`.
 #[derive(Clone, Debug, Args)]
 pub struct LineFormat {
-    /// What to print in front of the value, in this order
+    /// Fields to print before the value, in this order
     #[arg(
         long,
         value_name = "FIELD,...",
@@ -23,13 +23,13 @@ pub struct LineFormat {
         conflicts_with = "json"
     )]
     print: Vec<Column>,
-    /// What stands between the fields
+    /// Separator between fields (default: tab)
     #[arg(long, value_name = "TEXT", default_value = "\t", hide_default_value = true)]
     separator: String,
-    /// What a null key or value is printed as
+    /// Text to print for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "null")]
     null: String,
-    /// One JSON object a line, with everything; what is not UTF-8 is also given exactly, in
+    /// Print one JSON object per record, with all fields; non-UTF-8 data is also given in
     /// keyBase64, valueBase64 and headersBase64
     #[arg(long)]
     json: bool,
@@ -38,15 +38,15 @@ pub struct LineFormat {
 /// A field of a record.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Column {
-    /// Milliseconds since 1970
+    /// Milliseconds since the Unix epoch
     Timestamp,
-    /// Number of the partition
+    /// Partition number
     Partition,
-    /// Offset in the partition
+    /// Record offset
     Offset,
-    /// name:value, separated by commas
+    /// Comma-separated name:value pairs
     Headers,
-    /// The key
+    /// Record key
     Key,
 }
 

@@ -1,4 +1,5 @@
-//! `highwater consume`: records as lines, one partition after the other up to the end that it had at the start, or on and on.
+//! `highwater consume`: prints records as lines. Partitions are read one after another, each up to
+//! the end offset it had when the command started; `--follow` then waits for new records.
 
 mod aborted;
 mod follow;
@@ -26,23 +27,22 @@ use crate::log::Isolation;
 use crate::log::scan::scan;
 use crate::types::{Offset, PartitionIndex};
 
-/// Most bytes asked for at once.
+/// The maximum size of a fetch response.
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 
-/// How long the broker holds a fetch back when there is nothing new.
+/// How long the broker may delay a fetch when there are no new records.
 const FETCH_WAIT: Duration = Duration::from_secs(5);
 
-/// What to read, and how to show it.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  # everything there is, then end
+  # print all records, then exit
   highwater consume orders
-  # everything, then what comes
+  # print all records, then wait for new ones
   highwater consume orders --follow
   # the last ten records of each partition
   highwater consume orders --from -10
-  # what came in the last quarter of an hour
+  # the records of the last 15 minutes
   highwater consume orders --from @15m
   highwater consume orders --partition 0 --from 4711 --max 1 \\
     --print key,offset,headers
@@ -50,16 +50,16 @@ Examples:
 pub struct ConsumeArguments {
     /// Topic to read
     topic: String,
-    /// Only this partition; may be repeated
+    /// Read only this partition; may be repeated
     #[arg(long = "partition", short, value_name = "N")]
     partitions: Vec<i32>,
-    /// Where to begin: beginning (earliest), end (latest), an offset, -N for the last N offsets of
-    /// each partition, a time such as 2026-05-01T08:00:00Z or @MILLISECONDS, an age such as 15m, 2h,
-    /// 7d or PT15M
+    /// Start position: beginning (or earliest), end (or latest), an offset, -N for the last N
+    /// offsets of each partition, a time such as 2026-05-01T08:00:00Z or @MILLISECONDS, or an age
+    /// such as 15m, 2h, 7d or PT15M
     #[arg(
         long,
         short,
-        value_name = "WHERE",
+        value_name = "POSITION",
         default_value = "beginning",
         allow_hyphen_values = true
     )]
@@ -67,10 +67,16 @@ pub struct ConsumeArguments {
     /// Stop after this many records
     #[arg(long, short, value_name = "N")]
     max: Option<u64>,
-    /// Which records of transactions to show
-    #[arg(long, alias = "isolation-level", value_name = "LEVEL", value_enum, default_value_t = IsolationName::Committed)]
+    /// Isolation level for transactional records
+    #[arg(
+        long,
+        alias = "isolation-level",
+        value_name = "LEVEL",
+        value_enum,
+        default_value_t = IsolationName::Committed
+    )]
     isolation: IsolationName,
-    /// Go on with new records as they come, also after a restart of the broker
+    /// Keep waiting for new records, and reconnect if the broker restarts
     #[arg(long, short = 'F')]
     follow: bool,
     #[command(flatten)]
@@ -79,13 +85,13 @@ pub struct ConsumeArguments {
     address: BrokerAddress,
 }
 
-/// An isolation level by its Kafka name.
+/// An isolation level, named as in Kafka's `isolation.level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum IsolationName {
     /// Skip aborted transactions, and stop before the first open one
     #[value(name = "read_committed", alias = "read-committed")]
     Committed,
-    /// Show aborted and open transactions too
+    /// Include aborted and open transactions
     #[value(name = "read_uncommitted", alias = "read-uncommitted")]
     Uncommitted,
 }
@@ -103,7 +109,7 @@ pub(super) fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(
     connect::run(consume(arguments, out))
 }
 
-/// Writes the records asked for to `out`.
+/// Writes the requested records to `out`.
 pub(super) async fn consume(
     arguments: &ConsumeArguments,
     out: &mut dyn Write,
@@ -144,22 +150,25 @@ async fn partitions(
     let cluster = client.describe(Topics::Named(&[topic])).await.map_err(|error| failed(&error))?;
     let there: Vec<i32> =
         cluster.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
-    if let Some(strange) = arguments.partitions.iter().find(|p| !there.contains(p)) {
+    if let Some(unknown) = arguments.partitions.iter().find(|p| !there.contains(p)) {
         let count = there.len();
-        let text = format!("{topic} has {count} partitions, from 0: there is no {strange}");
+        let text = format!(
+            "partition {unknown} does not exist: {topic} has {count} partitions, numbered from 0"
+        );
         return Err(CommandError::Usage(text));
     }
     let chosen = if arguments.partitions.is_empty() { there } else { arguments.partitions.clone() };
     Ok(chosen.into_iter().map(PartitionIndex::new).collect())
 }
 
-/// What to read of a partition.
+/// The offset range to read from a partition.
 struct Span {
     partition: PartitionIndex,
     start: Offset,
-    /// The end of what is visible now.
+    /// The end offset at the requested isolation level: the last stable offset for
+    /// `read_committed`.
     end: Offset,
-    /// The end with open transactions.
+    /// The high watermark, which includes open transactions.
     log_end: Offset,
 }
 
@@ -173,7 +182,8 @@ async fn span(
         listed.map(|listed| listed.offset.get()).map_err(|error| failed(&error))
     };
     let level = arguments.isolation.level();
-    // In this order, a record that arrives in between does not look like an open transaction.
+    // The high watermark is read first, so that a record appended in between is not mistaken for an
+    // open transaction.
     let log_end = found(OffsetAt::Latest, Isolation::ReadUncommitted).await?;
     let end = found(OffsetAt::Latest, level).await?;
     let first = found(OffsetAt::Earliest, level).await?;
@@ -186,13 +196,13 @@ async fn span(
         From::Time(time) => found(OffsetAt::Time(time), level).await?,
         From::Age(age) => found(OffsetAt::Time(ago(age)), level).await?,
     };
-    // No record so late: begin at the end.
+    // No record has such a late timestamp; start at the end.
     let start = if start < 0 { end } else { start };
     let [start, end, log_end] = [start, end, log_end].map(Offset::new);
     Ok(Span { partition, start, end, log_end })
 }
 
-/// Refuses an offset that is beyond the end of every partition.
+/// Rejects a start offset that is beyond the end of every selected partition.
 fn check_start(arguments: &ConsumeArguments, spans: &[Span]) -> Result<(), CommandError> {
     let (From::Offset(offset), Some(longest)) =
         (arguments.from, spans.iter().max_by_key(|span| span.log_end))
@@ -203,12 +213,13 @@ fn check_start(arguments: &ConsumeArguments, spans: &[Span]) -> Result<(), Comma
         return Ok(());
     }
     Err(CommandError::Failed(format!(
-        "offset {offset} is out of range: {}-{} ends at {}, and no other partition that was asked for is longer",
+        "offset {offset} is out of range: {}-{} ends at {}, the highest end offset of the \
+         selected partitions",
         arguments.topic, longest.partition, longest.log_end
     )))
 }
 
-/// Prints from the start of the span to its end; the offset to go on from.
+/// Prints the records of a range and returns the next offset to fetch.
 async fn catch_up(
     client: &mut Client,
     printer: &mut Printer<'_>,
@@ -223,7 +234,7 @@ async fn catch_up(
     Ok(next)
 }
 
-/// Why a fetch gave no records.
+/// Why a fetch failed.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
     #[error(transparent)]
@@ -241,7 +252,7 @@ impl std::convert::From<FetchError> for CommandError {
     }
 }
 
-/// What a fetch brought, decoded.
+/// The decoded records of a fetch response.
 struct Decoded {
     records: Vec<Record>,
     bytes: u64,
@@ -276,7 +287,7 @@ async fn fetch(
     Ok(decoded)
 }
 
-/// The output, and how much of it is still wanted.
+/// Writes records to the output and enforces `--max`.
 struct Printer<'a> {
     arguments: &'a ConsumeArguments,
     out: &'a mut dyn Write,
@@ -289,7 +300,7 @@ impl Printer<'_> {
         self.left != Some(0)
     }
 
-    /// Prints records below `end`.
+    /// Prints the records below the offset `end`.
     fn print(
         &mut self,
         partition: PartitionIndex,

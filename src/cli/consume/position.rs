@@ -1,4 +1,4 @@
-//! Where a reader begins, as `--from` says it.
+//! The start position of a consumer, as given by `--from`.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -6,20 +6,20 @@ use std::time::Duration;
 use crate::cli::datetime::{parse_duration, parse_timestamp};
 use crate::types::Timestamp;
 
-/// Where to begin in each partition.
+/// Where to start reading in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum From {
-    /// The first record there is.
+    /// The log start offset.
     Beginning,
-    /// What comes from now on.
+    /// The current end, so that only new records are read.
     End,
-    /// This offset.
+    /// An absolute offset.
     Offset(i64),
-    /// So many records before the end.
+    /// This many offsets before the end.
     Last(i64),
     /// The first record at or after this time.
     Time(Timestamp),
-    /// The first record that is no older.
+    /// The first record that is at most this old.
     Age(Duration),
 }
 
@@ -52,7 +52,7 @@ fn time_or_age(text: &str) -> Option<From> {
     parse_timestamp(text).map(From::Time).or_else(|_| parse_duration(text).map(From::Age)).ok()
 }
 
-/// Digits only: no sign, no blanks.
+/// Parses digits only, without a sign or whitespace.
 fn number(text: &str) -> Option<i64> {
     text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
 }

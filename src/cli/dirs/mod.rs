@@ -1,5 +1,5 @@
-//! `highwater dirs`: list, describe, move; what Kafka's `kafka-log-dirs.sh` does, and `kafka-reassign-partitions.sh` for moves
-//! within a broker.
+//! `highwater dirs`: lists log directories and moves partitions between them. The equivalent of
+//! Kafka's `kafka-log-dirs.sh`, and of `kafka-reassign-partitions.sh` for moves within a broker.
 
 use std::io::Write;
 
@@ -12,20 +12,19 @@ use super::output::human::sized;
 use super::output::table::{Table, printable};
 use crate::kafka::client::{LogDirDescription, PlacedPartition, Topics};
 
-/// What to do with log directories.
 #[derive(Debug, Subcommand)]
 pub enum DirsCommand {
-    /// List the log directories with their size and free space
+    /// List log directories with their size and free space
     List(ListArguments),
-    /// Show which partition lies where, and how far moves are
+    /// Show the log directory of each partition and the progress of moves
     #[command(
         after_help = "Examples:\n  highwater dirs describe\n  highwater dirs describe orders shipping"
     )]
     Describe(DescribeArguments),
-    /// Move partitions of a topic into another log directory while they are used
+    /// Move partitions to another log directory while they stay online
     #[command(after_help = "\
-The move goes on in the background; `highwater dirs describe TOPIC` shows how far it is. Moving a partition back to where it is
-calls its move off.
+The move runs in the background; `highwater dirs describe TOPIC` shows its progress. Moving a \
+partition to its current directory cancels its move.
 
 Examples:
   # all partitions
@@ -34,36 +33,38 @@ Examples:
     Move(MoveArguments),
 }
 
-/// Of which broker.
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Show sizes as exact numbers of bytes
+    /// Show exact sizes in bytes
     #[arg(long)]
     bytes: bool,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// Of which topics.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
-    /// Topics; all if none is named
+    /// Topics to show (default: all)
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// What goes where.
 #[derive(Debug, Args)]
 pub struct MoveArguments {
-    /// Name of the topic
+    /// Topic name
     #[arg(value_name = "TOPIC")]
     topic: String,
-    /// Its partitions; all if none is named
-    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    /// Partitions to move (default: all)
+    #[arg(
+        long,
+        value_name = "N,...",
+        value_delimiter = ',',
+        value_parser = clap::value_parser!(i32).range(0..)
+    )]
     partition: Vec<i32>,
-    /// Absolute path of the log directory, as `highwater dirs list` shows it
+    /// Absolute path of the target log directory, as shown by `highwater dirs list`
     #[arg(long, value_name = "DIRECTORY")]
     to: String,
     #[command(flatten)]
@@ -145,7 +146,7 @@ async fn begin_moves(arguments: &MoveArguments, out: &mut dyn Write) -> Result<(
     let moved = client.move_partitions(topic, &partitions, &arguments.to).await;
     moved.map_err(|error| failed(&error))?;
     for partition in partitions {
-        writeln!(out, "{topic}-{partition} moves to {}", printable(&arguments.to))?;
+        writeln!(out, "moving {topic}-{partition} to {}", printable(&arguments.to))?;
     }
     Ok(())
 }

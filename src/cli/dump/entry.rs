@@ -1,4 +1,4 @@
-//! One line of the output: what it is, and its fields in order.
+//! One line of `dump` output: a kind and an ordered list of fields.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use crate::cli::datetime;
 use crate::cli::output::table::printable;
 use crate::types::Timestamp;
 
-/// A batch, a record, an entry of an index, a line of a checkpoint.
+/// A batch, a record, an index entry or a checkpoint entry.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub kind: &'static str,
@@ -20,14 +20,14 @@ pub(super) struct Entry {
 struct Field {
     name: &'static str,
     value: Shown,
-    /// JSON always has it; text leaves out what says nothing.
+    /// Text output omits fields that have their default value; JSON output has all fields.
     in_text: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Shown {
     Json(Value),
-    /// Milliseconds since 1970 in JSON, a date for people.
+    /// Milliseconds since the Unix epoch in JSON, ISO 8601 in text.
     Time(Timestamp),
     Bytes(Vec<u8>),
 }
@@ -37,7 +37,7 @@ impl Entry {
         Self { kind, depth: 1, fields: Vec::new() }
     }
 
-    /// Belongs to the entry before it.
+    /// Indents the entry under the previous one.
     pub fn below(mut self) -> Self {
         self.depth += 1;
         self
@@ -47,7 +47,7 @@ impl Entry {
         self.push(name, Shown::Json(value.into()), true)
     }
 
-    /// As [`Self::with`], but text shows it only where it is not `usual`.
+    /// Like [`Self::with`], but text output omits the field if it equals `default`.
     pub fn unless(
         self,
         name: &'static str,
@@ -63,7 +63,7 @@ impl Entry {
         self.push(name, Shown::Time(at), true)
     }
 
-    /// A key or value, `None` for null.
+    /// Adds a key or value; `None` is null.
     pub fn bytes(self, name: &'static str, bytes: Option<&[u8]>) -> Self {
         match bytes {
             Some(bytes) => self.push(name, Shown::Bytes(bytes.to_vec()), true),
@@ -76,7 +76,7 @@ impl Entry {
         self
     }
 
-    /// One JSON object without its line break; `file` comes first.
+    /// Formats the entry as a JSON object whose first field is `file`, without a newline.
     pub fn json(&self, file: &str) -> String {
         let mut line = format!("{{\"file\":{},\"kind\":\"{}\"", Value::from(file), self.kind);
         for Field { name, value, .. } in &self.fields {
@@ -94,7 +94,7 @@ impl Entry {
         line
     }
 
-    /// One line for people, without its line break.
+    /// Formats the entry as text, without a newline.
     pub fn text(&self) -> String {
         let mut line = format!("{}{}", "  ".repeat(self.depth), self.kind);
         for field in self.fields.iter().filter(|field| field.in_text) {
@@ -106,7 +106,7 @@ impl Entry {
 
 fn text(value: &Shown) -> String {
     match value {
-        // Quotes only where they help.
+        // Quote strings only where necessary.
         Shown::Json(Value::String(text)) if is_word(text) => text.clone(),
         Shown::Json(value) => value.to_string(),
         Shown::Time(at) => datetime::format_timestamp(*at),

@@ -1,7 +1,8 @@
-//! `highwater dump`: shows the files of a log directory as they are, and checks them (Kafka's `DumpLogSegments`).
+//! `highwater dump`: prints and verifies the files of a log directory (Kafka's `DumpLogSegments`).
 //!
-//! It only reads, takes no lock and holds no more than one batch in memory, so it may run beside a broker and on any bytes.
-//! What is damaged is said with its place, and what follows it is shown.
+//! The command is read-only, takes no lock and holds at most one batch in memory, so it can run
+//! next to a broker and on arbitrary input. Corruption is reported with its position, and the dump
+//! continues after it.
 
 mod decode;
 mod entry;
@@ -29,14 +30,13 @@ use super::CommandError;
 use crate::env::Env;
 use crate::types::Offset;
 
-/// What to show, and how.
 #[derive(Clone, Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct DumpArguments {
-    /// Files, partition directories or whole log directories
+    /// Files, partition directories or log directories
     #[arg(value_name = "PATH", required = true)]
     paths: Vec<PathBuf>,
-    /// Show every record of a batch, not just the batch (Kafka: --print-data-log, --deep-iteration)
+    /// Print the records of each batch (Kafka: --print-data-log, --deep-iteration)
     #[arg(
         long,
         short,
@@ -45,33 +45,34 @@ pub struct DumpArguments {
         overrides_with = "records"
     )]
     records: bool,
-    /// What the records of the logs are; auto goes by the name of the directory
+    /// How to decode keys and values
     #[arg(long, value_name = "KIND", value_enum, default_value_t = Decoding::Auto)]
     decode: Decoding,
-    /// What keys are where they are shown as they are
+    /// How to display keys that are not decoded
     #[arg(long, value_name = "TYPE", value_enum, default_value_t = Plain::Text)]
     key_type: Plain,
-    /// What values are where they are shown as they are
+    /// How to display values that are not decoded
     #[arg(long, value_name = "TYPE", value_enum, default_value_t = Plain::Text)]
     value_type: Plain,
-    /// Only batches and records with these offsets: FROM..TO (without TO), FROM.. or one offset
+    /// Print only batches and records in this offset range: FROM..TO (TO is exclusive), FROM.. or a
+    /// single offset
     #[arg(long, value_name = "RANGE", value_parser = offset_range)]
     offsets: Option<OffsetRange>,
-    /// Read no more than this of each log
+    /// Read at most this many bytes of each segment
     #[arg(long, value_name = "BYTES")]
     max_bytes: Option<u64>,
-    /// Show only what is wrong: checks every batch and record, and the indexes against their log
+    /// Verify every batch, record and index entry, and print only problems
     #[arg(long, conflicts_with = "records")]
     verify: bool,
-    /// One JSON object a line; bytes that are no text are base64 in a field of their own
+    /// Print one JSON object per line; non-UTF-8 data is base64-encoded in a separate field
     #[arg(long)]
     json: bool,
-    /// Show stored keys of SCRAM credentials too
+    /// Include the stored keys of SCRAM credentials
     #[arg(long)]
     secrets: bool,
 }
 
-/// Offsets from the first one up to, without, the second.
+/// A half-open range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct OffsetRange {
     from: Offset,
@@ -85,7 +86,7 @@ impl OffsetRange {
         self.from <= offset && offset < self.to
     }
 
-    /// Whether any offset of a batch is wanted.
+    /// Whether any offset from `first` to `last`, inclusive, is in the range.
     fn meets(self, first: Offset, last: Offset) -> bool {
         self.from <= last && first < self.to
     }
@@ -113,7 +114,7 @@ pub(super) fn run(arguments: &DumpArguments, out: &mut dyn Write) -> Result<(), 
     output.finish(found.len())
 }
 
-/// What cannot be read of one file is said, and the next one comes.
+/// A read error is reported as a problem of that file, and does not stop the command.
 fn dump_file(
     env: &Env,
     arguments: &DumpArguments,
@@ -135,20 +136,20 @@ fn dump_file(
     };
     match shown {
         Err(DumpError::Read(error)) => {
-            Ok(output.problem(None, &format!("it cannot be read: {error}"))?)
+            Ok(output.problem(None, &format!("cannot read the file: {error}"))?)
         }
         Err(DumpError::Write(error)) => Err(error.into()),
         Ok(()) => Ok(()),
     }
 }
 
-/// Why a file is not shown to its end.
+/// Why a file could not be dumped completely.
 #[derive(Debug, thiserror::Error)]
 enum DumpError {
-    /// The disk, or a file that is gone by now.
+    /// Reading failed, or the file has been deleted.
     #[error(transparent)]
     Read(std::io::Error),
-    /// Nobody takes the output.
+    /// Writing the output failed.
     #[error(transparent)]
     Write(#[from] std::io::Error),
 }

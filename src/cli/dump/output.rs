@@ -1,4 +1,4 @@
-//! Where entries go: lines of text or of JSON, and the count of what is wrong.
+//! Writes entries as text or JSON lines, and counts problems.
 
 use std::io::{self, Write};
 
@@ -10,10 +10,10 @@ use crate::cli::output::human::counted;
 use crate::cli::output::progress::note;
 use crate::cli::output::table::printable;
 
-/// So many problems of one file are listed; the others are counted.
+/// The maximum number of problems listed per file. Further ones are only counted.
 const LISTED_MAX: u64 = 20;
 
-/// The answer of the command while it is written.
+/// The output of the command.
 pub(super) struct Output<'a> {
     out: &'a mut dyn Write,
     json: bool,
@@ -38,14 +38,14 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// What follows is of this file. Its own line comes with the first entry, or at its end.
+    /// Starts a new file.
     pub fn begin(&mut self, found: &Found) {
         self.file = found.path.display().to_string();
         self.head = None;
         self.problems_of_file = 0;
     }
 
-    /// Nothing more follows of the file.
+    /// Ends the current file.
     pub fn end(&mut self) -> io::Result<()> {
         match self.problems_of_file.checked_sub(LISTED_MAX) {
             None | Some(0) => Ok(()),
@@ -56,7 +56,8 @@ impl<'a> Output<'a> {
         }
     }
 
-    /// The line about the file itself; before everything else that is said of it.
+    /// Writes the header line of the current file. With `--verify` it is deferred until the first
+    /// problem.
     pub fn head(&mut self, head: Entry) -> io::Result<()> {
         if self.only_problems {
             self.head = Some(head);
@@ -85,12 +86,12 @@ impl<'a> Output<'a> {
         self.write(entry)
     }
 
-    /// Something worth to know that is not wrong.
+    /// Writes an informational message, which does not count as a problem.
     pub fn note(&mut self, text: &str) -> io::Result<()> {
         self.entry(&Entry::new("note").with("text", text))
     }
 
-    /// Something is not as it was once written.
+    /// Reports corruption, with its byte position if known.
     pub fn problem(&mut self, position: Option<u64>, text: &str) -> io::Result<()> {
         self.problems += 1;
         self.problems_of_file += 1;
@@ -113,7 +114,7 @@ impl<'a> Output<'a> {
         writeln!(self.out, "{line}")
     }
 
-    /// An error if anything is wrong, so that the exit code says so.
+    /// Returns an error if any problem was reported, so that the exit code is 1.
     pub fn finish(self, files: usize) -> Result<(), CommandError> {
         match self.problems {
             0 => {

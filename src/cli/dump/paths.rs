@@ -1,4 +1,4 @@
-//! Which files there are to show, and what each is by its name.
+//! Finds the files to dump and classifies them by name.
 
 use std::path::{Path, PathBuf};
 
@@ -8,24 +8,24 @@ use crate::metadata::journal::quorum_state;
 use crate::storage::{Checkpoint, CleanShutdown, DirectoryName, MetaProperties};
 use crate::types::Offset;
 
-/// Directories below a path that are looked into: log directory, partition.
+/// How many directory levels are searched: a log directory and its partition directories.
 const DEPTH_MAX: usize = 2;
 
-/// A file.
+/// A file to dump.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     pub path: PathBuf,
     pub kind: FileKind,
-    /// What the name of its directory says.
+    /// The parsed name of its parent directory.
     pub directory: DirectoryName,
 }
 
-/// What a file is by its name.
+/// The type of a file, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileKind {
     /// `<base>.log`.
     Log(Offset),
-    /// A snapshot of the metadata, `<end>-<epoch>.checkpoint` or `bootstrap.checkpoint`.
+    /// A metadata snapshot: `<end offset>-<epoch>.checkpoint` or `bootstrap.checkpoint`.
     Snapshot,
     /// `<base>.index`.
     OffsetIndex(Offset),
@@ -33,7 +33,7 @@ pub(super) enum FileKind {
     TimeIndex(Offset),
     /// `<base>.txnindex`.
     AbortedIndex(Offset),
-    /// `<end>.snapshot`.
+    /// A producer snapshot: `<offset>.snapshot`.
     Producers,
     LeaderEpochs,
     PartitionMetadata,
@@ -44,7 +44,7 @@ pub(super) enum FileKind {
     Unknown,
 }
 
-/// All files at and below `paths`, in the order of their names.
+/// Lists all files at or below `paths`, sorted by name within each directory.
 pub(super) fn find(files: &dyn FileSystem, paths: &[PathBuf]) -> Result<Vec<Found>, CommandError> {
     let mut found = Vec::new();
     for path in paths {
@@ -54,7 +54,10 @@ pub(super) fn find(files: &dyn FileSystem, paths: &[PathBuf]) -> Result<Vec<Foun
         } else if matches!(files.stat(path), Ok(Some(_))) {
             found.push(of_file(path));
         } else {
-            return Err(CommandError::Usage(format!("{}: there is no such file", path.display())));
+            return Err(CommandError::Usage(format!(
+                "{}: no such file or directory",
+                path.display()
+            )));
         }
     }
     Ok(found)
@@ -66,8 +69,7 @@ fn below(
     depth: usize,
     found: &mut Vec<Found>,
 ) -> Result<(), CommandError> {
-    let unreadable =
-        |e| CommandError::Failed(format!("{} cannot be read: {e}", directory.display()));
+    let unreadable = |e| CommandError::Failed(format!("cannot read {}: {e}", directory.display()));
     let mut entries = files.list(directory).map_err(unreadable)?;
     entries.sort_by(|a, b| {
         (a.kind == EntryKind::Directory, &a.name).cmp(&(b.kind == EntryKind::Directory, &b.name))
@@ -85,7 +87,7 @@ fn below(
 
 fn of_file(path: &Path) -> Found {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // The directory of a bare name is the current one, whose name counts too.
+    // A bare file name is in the current directory, whose name selects the decoding too.
     let whole = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let parent = whole.parent().and_then(Path::file_name).unwrap_or_default();
     Found {
@@ -116,7 +118,7 @@ fn kind_of(name: &str) -> FileKind {
     }
 }
 
-/// A leftover is what it will be, or was.
+/// A file with a temporary suffix, such as `.swap`, has the type it would have without it.
 fn of_segment(name: &str) -> FileKind {
     let suffixes = [".deleted", ".cleaned", ".swap", ".part"];
     let name = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);

@@ -1,4 +1,4 @@
-//! The records of a batch.
+//! Dumps the records of a batch.
 
 use std::io;
 
@@ -15,26 +15,29 @@ use crate::log::record::Record;
 use crate::log::scan::StoredBatch;
 use crate::types::Offset;
 
-/// Most that a batch may be decompressed to. It passes through a window, so this bounds time, not memory.
+/// The limit on the decompressed size of a batch. Decompression is streamed, so this bounds time
+/// and not memory.
 const DECOMPRESSED_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Most that a wrapper of magic 0 or 1 may hold; it is decompressed whole.
+/// The limit on the decompressed size of a magic 0 or 1 wrapper message, which is decompressed in
+/// memory.
 const WRAPPED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// How records are shown.
+/// The options for dumping records.
 pub(super) struct RecordDump {
     pub range: OffsetRange,
     pub decoding: Decoding,
-    /// What keys and values are where the decoding leaves them as they are.
+    /// The display types of keys and values that are not decoded.
     pub keys: Plain,
     pub values: Plain,
     pub secrets: bool,
-    /// Whether they are looked at at all.
+    /// Whether records are read at all.
     pub is_wanted: bool,
 }
 
 impl RecordDump {
-    /// Records of a batch whose checksum is right. What is wrong in it nevertheless is said with the batch's position.
+    /// Dumps the records of a batch with a valid checksum. Problems are reported with the position
+    /// of the batch.
     pub fn batch(
         &self,
         position: u64,
@@ -72,7 +75,7 @@ impl RecordDump {
             if offset < expected || offset > header.last_offset() {
                 wrong(
                     output,
-                    &format!("a record has offset {offset}, which does not belong here"),
+                    &format!("record offset {offset} is out of order or outside its batch"),
                 )?;
             }
             expected = offset.plus(1);
@@ -155,12 +158,13 @@ impl RecordDump {
     }
 }
 
-/// Where a batch may begin; the first offset of a wrapper is known only inside.
+/// A lower bound for the first offset of a batch. A wrapper message stores its first offset only in
+/// the compressed data.
 fn first_offset(batch: &StoredBatch<'_>) -> Offset {
     batch.header().map_or(Offset::ZERO, |header| header.base_offset)
 }
 
-/// Kafka's -1 for null.
+/// The length, or -1 for null as in Kafka.
 fn size(bytes: Option<&[u8]>) -> i64 {
     bytes.map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX))
 }
@@ -181,7 +185,7 @@ fn with_headers(entry: Entry, record: &Record<'_>) -> Entry {
     entry.unless("headers", headers, Value::Array(Vec::new()))
 }
 
-/// Text where it is text; other bytes as an object, so that nothing is lost.
+/// A string for UTF-8, otherwise an object with the bytes in base64.
 fn header_value(value: Option<&[u8]>) -> Value {
     let Some(bytes) = value else { return Value::Null };
     str::from_utf8(bytes).map_or_else(|_| json!({ "base64": base64(bytes) }), Value::from)

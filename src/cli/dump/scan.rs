@@ -1,4 +1,4 @@
-//! From batch to batch through a `.log`, over damage and on behind it.
+//! Scans a `.log` file batch by batch, and resynchronizes after corruption.
 
 use std::io;
 use std::sync::Arc;
@@ -8,58 +8,60 @@ use crate::env::File;
 use crate::log::scan::{BatchDamage, Framing, MAGIC_END, StoredBatch, frame};
 use crate::types::Offset;
 
-/// A batch above this is not held in memory: it is shown by its header, and not checked.
+/// A larger batch is not read into memory; only its position and size are reported.
 const HELD_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Behind damage, only batches up to this are looked for; random bytes are often the header of a larger one.
+/// The largest batch that is considered when resynchronizing. Random bytes often look like the
+/// header of a larger one.
 const FOUND_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Bytes that may be read to look whether something behind damage is a batch, for each byte of the file.
+/// How many bytes resynchronization may read to verify candidate batches, per byte of the file.
 const SEARCH_FACTOR: u64 = 4;
 
-/// What a batch begins with: enough to frame it.
+/// The number of bytes needed to determine the size of a batch.
 const PREFIX: usize = MAGIC_END + 1;
 
-/// What comes next in a log.
+/// The next item in a segment.
 pub(in crate::cli) enum Step<'a> {
-    /// A framed batch, and what is wrong with it.
+    /// A correctly framed batch, with its validation error if any.
     Batch { position: u64, batch: StoredBatch<'a>, damage: Option<BatchDamage> },
-    /// A batch that is too large to hold; what follows it may be right.
+    /// A batch that is too large to read. The scan continues after it.
     TooLarge { position: u64, bytes: u64 },
-    /// Bytes that are no batch.
+    /// Bytes that are not a batch.
     Gap { from: u64, to: u64, why: String },
-    /// The end of the file is not whole, and the file has grown meanwhile: it is being written.
+    /// The last batch is incomplete and the file has grown since it was opened, so a write is in
+    /// progress.
     Growing { from: u64 },
 }
 
-/// A walk over one log.
+/// A scan over one segment file.
 pub(in crate::cli) struct Walk {
     window: Window,
     position: u64,
     searched: u64,
     verifies: bool,
-    /// No batch ahead begins below it.
+    /// The lowest offset that the next batch can have.
     expected: Offset,
 }
 
 impl Walk {
-    /// Through the first `limit` bytes, verifying each batch.
+    /// Scans the first `limit` bytes, or the whole file, and verifies each batch.
     pub fn new(file: Arc<dyn File>, limit: Option<u64>) -> io::Result<Self> {
         let window = Window::new(file, limit)?;
         Ok(Self { window, position: 0, searched: 0, verifies: true, expected: Offset::ZERO })
     }
 
-    /// Goes by the headers alone.
+    /// Turns off verification, so that only the framing is checked.
     pub fn unverified(self) -> Self {
         Self { verifies: false, ..self }
     }
 
-    /// Where the walk ends.
+    /// The position at which the scan ends.
     pub fn end(&self) -> u64 {
         self.window.end()
     }
 
-    /// `None` at the end.
+    /// Returns `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<Step<'_>>> {
         let from = self.position;
         let left = self.window.end() - from;
@@ -75,14 +77,14 @@ impl Walk {
                     self.position = self.window.end();
                     return Ok(Some(Step::Growing { from }));
                 }
-                format!("the batch that begins here is cut off: {left} bytes are left of it")
+                format!("truncated batch: only {left} bytes remain")
             }
-            Framing::Corrupt(error) => format!("no batch begins here: {error}"),
+            Framing::Corrupt(error) => format!("invalid batch header: {error}"),
         };
         let to = self.search(from + 1)?;
         self.position = to;
         let why = if self.is_zero(from, to)? {
-            "only zeros, as of a preallocated file".to_owned()
+            "only zeros, as in a preallocated file".to_owned()
         } else {
             why
         };
@@ -102,7 +104,7 @@ impl Walk {
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
         };
         if damage.is_some() && !self.continues()? {
-            // The length itself may be what is wrong.
+            // The length field itself may be corrupt.
             self.position = self.search(position + 1)?.min(self.position);
         }
         let bytes = self.window.at(position, size)?;
@@ -113,7 +115,7 @@ impl Walk {
         Ok(Step::Batch { position, batch, damage })
     }
 
-    /// Whether something that looks like a batch, or nothing, follows at the position.
+    /// Whether the current position is the end of the file or looks like the start of a batch.
     fn continues(&mut self) -> io::Result<bool> {
         let left = self.window.end() - self.position;
         let prefix = self.window.at(self.position, PREFIX)?;
@@ -125,7 +127,7 @@ impl Walk {
         })
     }
 
-    /// The first right batch at or behind `from`, else the end.
+    /// The position of the first valid batch at or after `from`, or the end if there is none.
     fn search(&mut self, from: u64) -> io::Result<u64> {
         let end = self.window.end();
         let budget = end.saturating_mul(SEARCH_FACTOR).saturating_add(FOUND_BYTES_MAX as u64);
@@ -135,7 +137,7 @@ impl Walk {
             let window = self.window.at(at, PREFIX)?;
             let candidate = window.windows(PREFIX).position(|prefix| could_begin(prefix, left));
             let Some(skipped) = candidate else {
-                // Fewer only where somebody cuts the file under us.
+                // The window is shorter than a prefix only if the file was truncated concurrently.
                 let Some(beyond) = window.len().checked_sub(PREFIX - 1) else { break };
                 at += beyond as u64;
                 continue;
@@ -181,7 +183,7 @@ impl Walk {
     }
 }
 
-/// A prefix that may be a batch of a size that is looked for.
+/// Whether the prefix could start a batch that resynchronization would accept.
 fn could_begin(prefix: &[u8], left: usize) -> bool {
     match frame(prefix) {
         Framing::Whole(size) | Framing::Partial(size) => size <= FOUND_BYTES_MAX.min(left),

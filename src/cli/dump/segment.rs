@@ -1,4 +1,4 @@
-//! A `.log`, and a snapshot of the metadata, which has the same layout.
+//! Dumps a `.log` file, or a metadata snapshot, which has the same format.
 
 use std::io;
 
@@ -39,7 +39,7 @@ pub(super) fn dump(
     Ok(())
 }
 
-/// What must be known of the batches before to judge the next.
+/// The state needed to check each batch against the previous ones.
 struct SegmentDump {
     range: OffsetRange,
     base: Offset,
@@ -66,17 +66,15 @@ impl SegmentDump {
     fn step(&mut self, step: Step<'_>, limited: bool, output: &mut Output<'_>) -> io::Result<()> {
         match step {
             Step::Batch { position, batch, damage } => self.batch(position, &batch, damage, output),
-            Step::TooLarge { position, bytes } => output.problem(
-                Some(position),
-                &format!("a batch of {bytes} bytes, which is too large to be looked at"),
-            ),
-            // The end that was asked for lies within a batch.
+            Step::TooLarge { position, bytes } => output
+                .problem(Some(position), &format!("batch of {bytes} bytes is too large to verify")),
+            // `--max-bytes` ends in the middle of a batch.
             Step::Gap { .. } | Step::Growing { .. } if limited => Ok(()),
             Step::Gap { from, to, why } => {
                 output.problem(Some(from), &format!("{} bytes up to {to}: {why}", to - from))
             }
             Step::Growing { from } => {
-                output.note(&format!("the end, from byte {from} on, is being written"))
+                output.note(&format!("a write is in progress at position {from}"))
             }
         }
     }
@@ -97,11 +95,12 @@ impl SegmentDump {
         }
         if first < self.expected {
             let expected = self.expected;
-            let text = format!("offset {first} follows where {expected} is the least that can");
+            let text = format!("offset {first} is out of order: expected at least {expected}");
             output.problem(Some(position), &text)?;
         }
         if batch.last_offset().get().saturating_sub(self.base.get()) > i64::from(i32::MAX) {
-            let text = format!("offset {} is too far from the base", batch.last_offset());
+            let text =
+                format!("offset {} is too far from the segment's base offset", batch.last_offset());
             output.problem(Some(position), &text)?;
         } else {
             self.expected = batch.last_offset().plus(1);
@@ -152,7 +151,7 @@ pub(super) fn type_name(kind: TimestampType) -> &'static str {
     }
 }
 
-/// The attributes lie at the same place in magic 0 and 1.
+/// In magic 0 and 1 the attributes are at byte 17.
 fn codec(batch: &StoredBatch<'_>) -> String {
     let attributes = batch.header().map(|header| header.attributes);
     let attributes = attributes.unwrap_or_else(|| i16::from(batch.bytes()[17]));

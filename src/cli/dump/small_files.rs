@@ -1,4 +1,4 @@
-//! The small files beside the segments and of the log directory itself, by the engine's own decoders.
+//! Dumps snapshots, checkpoints and the other small files with the broker's own decoders.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::env::{FileSystem, OpenMode};
 use crate::log::format::{leader_epochs, partition_metadata, producer_snapshot};
 use crate::storage::{CleanShutdown, MetaProperties, checkpoint_file};
 
-/// None of these files is larger, but for bytes that are none of them. A producer snapshot of this size has 5 million
+/// No valid file of these types is larger. A producer snapshot of this size would hold 5 million
 /// producers.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
@@ -28,7 +28,7 @@ pub(super) fn dump(
         return Ok(());
     }
     if len > BYTES_MAX {
-        return Ok(output.problem(None, "it is far too large for what it should be")?);
+        return Ok(output.problem(None, "the file is too large for its type")?);
     }
     let bytes =
         files.read(&found.path).and_then(|bytes| bytes.ok_or(io::ErrorKind::NotFound.into()));
@@ -133,7 +133,7 @@ fn identity(bytes: &[u8]) -> Result<Vec<Entry>, String> {
     ])
 }
 
-/// One JSON object, shown as it is.
+/// The quorum state is one JSON object, which is shown as it is.
 fn quorum(bytes: &[u8]) -> Result<Vec<Entry>, String> {
     let state: Value = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
     Ok(vec![Entry::new("quorum").with("state", state)])

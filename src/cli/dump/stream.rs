@@ -1,24 +1,25 @@
-//! Bytes of a file, a window at a time: a file of any length takes no more memory than the window.
+//! Reads a file through a fixed-size buffer, so that memory use does not depend on the file's
+//! length.
 
 use std::io;
 use std::sync::Arc;
 
 use crate::env::File;
 
-/// Bytes read at a time.
+/// The number of bytes read at a time.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// A file with the part of it that was read last.
+/// A file with a buffer of its most recently read part.
 pub(super) struct Window {
     file: Arc<dyn File>,
-    /// What is read goes no further.
+    /// Reads stop at this position.
     end: u64,
     from: u64,
     bytes: Vec<u8>,
 }
 
 impl Window {
-    /// The first `limit` bytes of a file, as long as it is now.
+    /// Covers the file up to its current length, or up to `limit` bytes if that is less.
     pub fn new(file: Arc<dyn File>, limit: Option<u64>) -> io::Result<Self> {
         let len = file.len()?;
         Ok(Self {
@@ -33,18 +34,19 @@ impl Window {
         self.end
     }
 
-    /// How long the file is by now.
+    /// The current length of the file.
     pub fn file_len(&self) -> io::Result<u64> {
         self.file.len()
     }
 
-    /// The bytes from `at` on: at least `wanted`, or all that there are. Usually more.
+    /// Returns the bytes from position `at`: at least `wanted` unless the file ends first, and
+    /// usually more.
     pub fn at(&mut self, at: u64, wanted: usize) -> io::Result<&[u8]> {
         let left = usize::try_from(self.end.saturating_sub(at)).unwrap_or(usize::MAX);
         let wanted = wanted.min(left);
         if at < self.from || at + wanted as u64 > self.from + self.bytes.len() as u64 {
             self.bytes.resize(wanted.max(WINDOW_BYTES).min(left), 0);
-            // Other processes may cut the file; what is gone is not there.
+            // Another process may have truncated the file, so the read can be short.
             let read = self.file.read_at(&mut self.bytes, at)?;
             self.bytes.truncate(read);
             self.bytes.shrink_to(WINDOW_BYTES.max(read));
@@ -55,7 +57,7 @@ impl Window {
     }
 }
 
-/// Entries of one length, from the start of a file to its end.
+/// Reads a file as a sequence of fixed-size entries.
 pub(super) struct Entries<const LEN: usize> {
     window: Window,
     position: u64,
@@ -66,7 +68,7 @@ impl<const LEN: usize> Entries<LEN> {
         Ok(Self { window: Window::new(file, None)?, position: 0 })
     }
 
-    /// The next whole one with its position.
+    /// Returns the next complete entry and its position.
     pub fn next(&mut self) -> io::Result<Option<(u64, [u8; LEN])>> {
         let position = self.position;
         let entry = self.window.at(position, LEN)?.first_chunk().copied();
@@ -78,7 +80,7 @@ impl<const LEN: usize> Entries<LEN> {
         self.window.end()
     }
 
-    /// Bytes behind the last whole one.
+    /// The number of bytes after the last complete entry.
     pub fn torn_bytes(&self) -> u64 {
         self.window.end() % LEN as u64
     }

@@ -42,15 +42,15 @@ fn batch(base: i64) -> Vec<u8> {
 fn write(directory: &tempfile::TempDir, name: &str, bytes: &[u8]) -> PathBuf {
     let path = directory.path().join(name);
     let file = Disk.open(&path, OpenMode::CreateOrTruncate).expect("a file");
-    file.write_all_at(bytes, 0).expect("room");
+    file.write_all_at(bytes, 0).expect("the write succeeds");
     path
 }
 
-/// Base offsets of the right batches, and the gaps.
+/// The base offsets of the valid batches, and the byte ranges of everything else.
 fn walked(bytes: &[u8]) -> (Vec<i64>, Vec<(u64, u64)>) {
     let directory = tempfile::TempDir::new().expect("a directory");
     let path = write(&directory, "00000000000000000000.log", bytes);
-    let file = Disk.open(&path, OpenMode::ReadOnly).expect("there");
+    let file = Disk.open(&path, OpenMode::ReadOnly).expect("the file exists");
     let mut walk = Walk::new(file, None).expect("readable");
     let (mut right, mut gaps) = (Vec::new(), Vec::new());
     while let Some(step) = walk.next().expect("readable") {
@@ -60,7 +60,9 @@ fn walked(bytes: &[u8]) -> (Vec<i64>, Vec<(u64, u64)>) {
                 gaps.push((position, position + batch.bytes().len() as u64));
             }
             Step::Gap { from, to, .. } => gaps.push((from, to)),
-            Step::TooLarge { .. } | Step::Growing { .. } => panic!("neither"),
+            Step::TooLarge { .. } | Step::Growing { .. } => {
+                panic!("unexpected oversized or incomplete batch")
+            }
         }
     }
     (right, gaps)
@@ -75,7 +77,7 @@ fn what_follows_damage_is_found() {
         damaged[at] ^= 0x55;
         let (right, gaps) = walked(&damaged);
         let hit = (at / len) as i64 * 3;
-        // No checksum covers base offset and leader epoch.
+        // The checksum does not cover the base offset and the leader epoch.
         let in_batch = at % len;
         let is_covered = !(0..8).contains(&in_batch) && !(12..16).contains(&in_batch);
         let others: Vec<i64> = [0, 3, 6, 9].into_iter().filter(|base| *base != hit).collect();
@@ -127,7 +129,7 @@ fn any_bytes_under_any_name_end_in_an_answer() {
     for round in 0..40 {
         let words = (0..round * 5).map(|_| random.next_u64().to_le_bytes());
         let mut bytes: Vec<u8> = words.flatten().collect();
-        // Batches whose records are nonsense under a right checksum, too.
+        // Also cover valid batches whose records cannot be decoded as the requested type.
         if round % 2 == 0 {
             bytes = [batch(0), bytes, batch(3)].concat();
         }
@@ -137,7 +139,7 @@ fn any_bytes_under_any_name_end_in_an_answer() {
         for flags in [&["--records"][..], &["--records", "--json"], &["--verify"]] {
             for decode in ["none", "offsets", "transactions", "share-groups", "metadata"] {
                 let flags = [flags, &["--decode", decode]].concat();
-                // Most are damaged. What counts is that it ends, and with a sentence.
+                // Most of the files are corrupt. The command must terminate and report an error.
                 let (_, ended) = dump(directory.path(), &flags);
                 assert!(ended.is_err() || round < 2, "round {round}");
             }
@@ -200,10 +202,11 @@ fn a_file_that_grows_is_no_damage() {
     let second = batch(3);
     let path =
         write(&directory, "00000000000000000000.log", &[batch(0), second[..20].to_vec()].concat());
-    let file: Arc<dyn crate::env::File> = Disk.open(&path, OpenMode::Existing).expect("there");
+    let file: Arc<dyn crate::env::File> =
+        Disk.open(&path, OpenMode::Existing).expect("the file exists");
     let mut walk = Walk::new(file.clone(), None).expect("readable");
     assert!(matches!(walk.next(), Ok(Some(Step::Batch { damage: None, .. }))));
-    file.write_all_at(&second[20..], batch(0).len() as u64 + 20).expect("room");
+    file.write_all_at(&second[20..], batch(0).len() as u64 + 20).expect("the write succeeds");
     assert!(matches!(walk.next(), Ok(Some(Step::Growing { .. }))));
     assert!(matches!(walk.next(), Ok(None)));
 }

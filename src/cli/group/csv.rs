@@ -1,8 +1,8 @@
-//! Offsets as lines of text, as Kafka's tool reads and writes them: `topic,partition,offset`, or
-//! with the group in front.
+//! Parses offsets in the CSV format of `kafka-consumer-groups.sh`: `topic,partition,offset`,
+//! optionally with the group as the first column.
 //!
-//! Files that went through a spreadsheet or an editor are read too: other encodings and line ends,
-//! semicolons or tabs, a header that names the columns, empty rows and columns, `#` comments.
+//! Files saved by a spreadsheet or an editor are accepted too: other encodings and line endings,
+//! semicolons or tabs, a header row, empty rows and columns, and `#` comments.
 
 use std::collections::HashSet;
 use std::str::FromStr;
@@ -15,27 +15,24 @@ const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 
 const EXPECTED: &str = "expected topic,partition,offset";
 
-/// One line of a file.
+/// One row of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Topic.
     pub(super) topic: String,
-    /// Partition.
     pub(super) partition: PartitionIndex,
-    /// Offset.
     pub(super) offset: i64,
 }
 
-/// Which field holds what.
+/// The column layout of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Columns {
     count: usize,
     group: Option<usize>,
-    /// Topic, partition, offset.
+    /// The indexes of the topic, partition and offset columns.
     entry: [usize; 3],
 }
 
-/// The text of a file, with LF as line end.
+/// Decodes a file into text with LF line endings.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     let (mut reader, mut text) = (LineReader::new(Mode::Text), String::new());
     for piece in [bytes, &[]] {
@@ -49,8 +46,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(text)
 }
 
-/// The entries of a file that are about `group`: all if the file names no groups. The error names
-/// the line that cannot be read.
+/// Parses the rows for `group`, or all rows if the file has no group column. An error names the
+/// invalid line.
 pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
     let (mut entries, mut seen, mut columns) = (Vec::new(), HashSet::new(), None);
     let mut has_header = false;
@@ -60,7 +57,7 @@ pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
         if is_comment || index == 0 && line.starts_with("sep=") && line.len() == "sep=;".len() {
             continue;
         }
-        let mut fields = fields(line).ok_or_else(|| at("a quote is not closed"))?;
+        let mut fields = fields(line).ok_or_else(|| at("unclosed quote"))?;
         if fields.is_empty() {
             continue;
         }
@@ -71,7 +68,8 @@ pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
         if !has_header && fields.len() > 3 {
             fields.retain(|field| !field.is_empty());
         }
-        // All lines have one form, so that `t,0,1,000` is not taken for a line of another group.
+        // All rows must have the same layout, so that `t,0,1,000` is not mistaken for a row of
+        // another group.
         columns = columns.or_else(|| Columns::of_count(fields.len()));
         let columns = columns.filter(|columns| columns.count == fields.len());
         let columns = columns.ok_or_else(|| at(EXPECTED))?;
@@ -80,7 +78,7 @@ pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
             continue;
         }
         if !seen.insert((entry.topic.clone(), entry.partition)) {
-            return Err(at(&format!("{}-{} is there twice", entry.topic, entry.partition)));
+            return Err(at(&format!("{}-{} appears twice", entry.topic, entry.partition)));
         }
         entries.push(entry);
     }
@@ -109,14 +107,16 @@ impl Columns {
     }
 }
 
-/// Digits, perhaps with the `.0` that a data frame adds. `1.000` may mean a thousand.
+/// Parses digits, allowing the `.0` that data frames append. `1.000` is rejected because it may
+/// mean one thousand.
 fn number<T: FromStr>(column: &str, text: &str) -> Result<T, String> {
     let digits = text.strip_suffix(".0").unwrap_or(text);
     let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
     number.ok_or_else(|| format!("'{text:.40}' is not a valid {column}; write plain digits"))
 }
 
-/// The trimmed fields of a line, without empty columns around them; `None` if a quote stays open.
+/// Splits a line into trimmed fields, without leading or trailing empty columns. Returns `None` for
+/// an unclosed quote.
 fn fields(line: &str) -> Option<Vec<String>> {
     let mut split = Vec::new();
     for delimiter in DELIMITERS {
@@ -136,7 +136,7 @@ fn fields(line: &str) -> Option<Vec<String>> {
     Some(fields)
 }
 
-/// A field in double quotes may hold the delimiter, and quotes written twice.
+/// A double-quoted field may contain the delimiter, and doubled quotes.
 fn split_at(line: &str, delimiter: char) -> Option<Vec<String>> {
     let mut fields = vec![String::new()];
     let mut quoted = false;
@@ -222,8 +222,8 @@ mod tests {
             ("t,0,\n", "line 1: '' is not a valid offset; write plain digits"),
             ("t,0,-5\n", "line 1: '-5' is not a valid offset; write plain digits"),
             ("t;0;1.000\n", "line 1: '1.000' is not a valid offset; write plain digits"),
-            ("t,0,1\nt,0,2\n", "line 2: t-0 is there twice"),
-            ("\"t,0,1\n", "line 1: a quote is not closed"),
+            ("t,0,1\nt,0,2\n", "line 2: t-0 appears twice"),
+            ("\"t,0,1\n", "line 1: unclosed quote"),
         ] {
             assert_eq!(read(text, "g"), Err(error.to_owned()), "{text}");
         }

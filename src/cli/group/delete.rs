@@ -11,22 +11,20 @@ use crate::cli::connect::{BrokerAddress, failed};
 use crate::cli::output::table::{Table, printable};
 use crate::kafka::client::{Client, PartitionOutcome};
 
-/// Which groups.
 #[derive(Debug, Args)]
 pub struct DeleteArguments {
-    /// Names of groups
+    /// Group ids
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// Which offsets.
 #[derive(Debug, Args)]
 pub struct DeleteOffsetsArguments {
-    /// Name of the group
+    /// Group id
     group: String,
-    /// A topic, or some of its partitions; may be repeated
+    /// Topic, optionally with a list of partitions; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:N,...]", required = true)]
     topics: Vec<TopicScope>,
     #[command(flatten)]
@@ -62,12 +60,13 @@ pub(super) async fn delete_offsets(
     }
     table.write(out)?;
     if outcomes.iter().any(|outcome| outcome.refused.is_some()) {
-        return Err(CommandError::Failed("not every offset was deleted".to_owned()));
+        return Err(CommandError::Failed("some offsets could not be deleted".to_owned()));
     }
     Ok(())
 }
 
-/// The partitions named, or those of the topic that have an offset: the topic itself may be gone.
+/// The specified partitions, or all partitions of the topic that have a committed offset. The topic
+/// itself may no longer exist.
 async fn partitions(
     client: &mut Client,
     arguments: &DeleteOffsetsArguments,
@@ -85,7 +84,7 @@ async fn partitions(
         }
         if all.len() == before {
             let group = &arguments.group;
-            let text = format!("group {group} has committed no offset for {topic}");
+            let text = format!("group {group} has no committed offset for {topic}");
             return Err(CommandError::Failed(text));
         }
     }

@@ -14,10 +14,9 @@ use crate::cli::output::table::{Table, printable};
 use crate::kafka::client::{Client, Coordinated, GroupDescription, GroupMember, GroupType};
 use crate::types::Offset;
 
-/// Which group, and what of it.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
-    /// Name of the group
+    /// Group id
     group: String,
     #[command(flatten)]
     what: What,
@@ -28,13 +27,13 @@ pub struct DescribeArguments {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 struct What {
-    /// Offsets and lag of each partition; the default
+    /// Show the committed offset and lag of each partition (default)
     #[arg(long)]
     offsets: bool,
-    /// Members and what they were assigned
+    /// Show the members and their assignments
     #[arg(long)]
     members: bool,
-    /// State, assignor, coordinator
+    /// Show the state, assignor and coordinator
     #[arg(long)]
     state: bool,
 }
@@ -118,7 +117,8 @@ fn members(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
     table.write(out)
 }
 
-/// Partitions as `--topic` takes them, `orders:0,2`; those of several topics with a blank between.
+/// Formats partitions in the syntax of `--topic`, such as `orders:0,2`, with a space between
+/// topics.
 fn assignment(partitions: &[Named]) -> String {
     let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|run| {
         let indexes: Vec<String> = run.iter().map(|(_, index)| index.to_string()).collect();
@@ -149,7 +149,7 @@ async fn offsets(
     let ends = lag::ends(client, partitions.iter().copied()).await?;
     headline(group, out)?;
     if partitions.is_empty() {
-        return Ok(writeln!(out, "no offsets are committed")?);
+        return Ok(writeln!(out, "no committed offsets")?);
     }
     let heading =
         ["topic", "partition", "committed", "end", "lag", "behind", "member", "client", "host"];
@@ -177,13 +177,13 @@ async fn offsets(
     Ok(table.write(out)?)
 }
 
-/// Who has which partition.
+/// The member that each partition is assigned to.
 fn owners(group: &GroupDescription) -> BTreeMap<&Named, &GroupMember> {
     let members = group.members.iter();
     members.flat_map(|member| member.assignment.iter().map(move |named| (named, member))).collect()
 }
 
-/// Committed offset, end, lag in records and in time; empty where it is not known.
+/// The committed offset, end offset, lag in records and lag in time; empty where unknown.
 async fn progress(
     client: &mut Client,
     named: &Named,

@@ -1,4 +1,4 @@
-//! What a group has committed beside what there is.
+//! Computes consumer lag from committed offsets and log offsets.
 
 use std::collections::BTreeMap;
 
@@ -8,30 +8,30 @@ use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, CommittedOffset, ListedPartition, OffsetAt};
 use crate::types::{Offset, PartitionIndex};
 
-/// A partition of a topic, by name.
+/// A topic name and a partition index.
 pub(super) type Named = (String, PartitionIndex);
 
-/// First offset and end of a partition's log.
+/// The offset range of a partition that consumers can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ends {
-    /// First offset there is.
+    /// The log start offset.
     pub(super) first: Offset,
-    /// End of what consumers see.
+    /// The high watermark.
     pub(super) end: Offset,
 }
 
-/// Records that a group has still to read.
+/// The number of offsets that a group has yet to consume.
 pub(super) fn lag(committed: Offset, ends: Ends) -> i64 {
-    // A topic that was deleted and made again ends before what was committed for the old one.
+    // A recreated topic can end below the offset that was committed for the deleted one.
     ends.end.get().saturating_sub(committed.get()).max(0)
 }
 
-/// Committed offsets of a group as a map.
+/// Indexes committed offsets by partition.
 pub(super) fn by_partition(committed: Vec<CommittedOffset>) -> BTreeMap<Named, Offset> {
     committed.into_iter().map(|entry| ((entry.topic, entry.partition), entry.offset)).collect()
 }
 
-/// The ends of the partitions; those that do not exist are missing.
+/// Fetches the offset range of each partition. Partitions that do not exist are omitted.
 pub(super) async fn ends(
     client: &mut Client,
     partitions: impl IntoIterator<Item = &Named>,
@@ -55,7 +55,7 @@ pub(super) async fn ends(
     Ok(all)
 }
 
-/// An offset in each of some partitions of a topic; those that do not exist are missing.
+/// Lists an offset for each of a topic's `partitions`. Partitions that do not exist are omitted.
 pub(super) async fn offsets(
     client: &mut Client,
     topic: &str,

@@ -13,24 +13,24 @@ use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, ListedGroup};
 use crate::types::Offset;
 
-/// Types of groups that have offsets of their own; share groups and groups of Streams keep theirs elsewhere.
+/// The group types whose committed offsets are listed. Share groups and streams groups track their
+/// progress elsewhere.
 const WITH_OFFSETS: [&str; 3] = ["classic", "consumer", ""];
 
-/// Which groups.
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Only groups in one of these states: empty, stable, dead, preparing-rebalance, completing-rebalance, assigning,
-    /// reconciling
+    /// Show only groups in these states: empty, stable, dead, preparing-rebalance,
+    /// completing-rebalance, assigning, reconciling
     #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
     state: Vec<String>,
-    /// Only groups of one of these types: classic, consumer
+    /// Show only groups of these types: classic, consumer
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',')]
     types: Vec<String>,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// A group with what was found out about it.
+/// A listed group with its member count and committed offsets.
 struct Row {
     listed: ListedGroup,
     members: Option<usize>,
@@ -42,12 +42,12 @@ pub(super) async fn list(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
-    // Both spellings are common: Kafka's name of a state has no hyphen.
+    // Both spellings are accepted; Kafka's state names have no hyphen.
     let states: Vec<String> = arguments.state.iter().map(|state| state.replace('-', "")).collect();
     let listed = client.list_groups(&states, &arguments.types).await;
     let mut rows = Vec::new();
     for listed in listed.map_err(|error| failed(&error))? {
-        // A group that went away since it was listed is not there.
+        // Skip a group that was deleted after it was listed.
         if let Some(row) = look(&mut client, listed).await? {
             rows.push(row);
         }
@@ -82,7 +82,7 @@ fn is_gone(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::GroupIdNotFound)
 }
 
-/// Sum over the partitions that exist; empty without any.
+/// The total lag over the partitions that exist; empty if there are none.
 fn lag_sum(committed: &BTreeMap<Named, Offset>, ends: &BTreeMap<Named, Ends>) -> String {
     let lags: Vec<i64> = committed
         .iter()

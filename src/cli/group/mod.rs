@@ -1,4 +1,4 @@
-//! `highwater group`: list, describe, reset offsets, delete.
+//! `highwater group`: lists, describes and deletes consumer groups, and resets their offsets.
 
 mod csv;
 mod delete;
@@ -17,29 +17,28 @@ use clap::Subcommand;
 use super::CommandError;
 use super::connect;
 
-/// What to do with groups.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List the groups with their members and how many records they are behind
+    /// List consumer groups with their member count and total lag
     #[command(after_help = "\
 Examples:
   highwater group list
-  # those that nobody is in
+  # groups without members
   highwater group list --state empty,dead
-  # those of the new protocol (KIP-848)
+  # groups that use the consumer protocol (KIP-848)
   highwater group list --type consumer")]
     List(list::ListArguments),
-    /// Show how far a group has read, how far it is behind, and who is in it
+    /// Show the offsets, lag, members or state of a consumer group
     #[command(after_help = "\
 Examples:
   # offsets and lag of each partition
   highwater group describe shipping
-  # members and what they were assigned
+  # members and their assignments
   highwater group describe shipping --members
   # state, assignor, coordinator
   highwater group describe shipping --state")]
     Describe(describe::DescribeArguments),
-    /// Set the committed offsets of a group that has no members; shows what it would do unless told to --execute
+    /// Reset the committed offsets of an inactive group; a dry run unless --execute is given
     #[command(after_help = "\
 Examples:
   highwater group reset-offsets shipping --all-topics --to-earliest
@@ -53,10 +52,11 @@ Examples:
     --export > offsets.csv
   highwater group reset-offsets shipping --from-file offsets.csv --execute")]
     ResetOffsets(reset::ResetArguments),
-    /// Delete groups with their committed offsets; refused while they have members
+    /// Delete groups and their committed offsets; fails for a group that has members
     #[command(after_help = "Example:\n  highwater group delete shipping billing")]
     Delete(delete::DeleteArguments),
-    /// Delete committed offsets of some topics; refused while a member subscribes to them
+    /// Delete the committed offsets of a group for some topics; fails while a member subscribes to
+    /// them
     #[command(after_help = "\
 Examples:
   highwater group delete-offsets shipping --topic orders

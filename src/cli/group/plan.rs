@@ -1,85 +1,80 @@
-//! Where a reset takes a partition: a pure function.
+//! Computes the new offset of a partition in an offset reset. This module does no I/O.
 
 use std::fmt;
 
 use crate::types::{Offset, PartitionIndex};
 
-/// What a reset aims at.
+/// The target of a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
-    /// The first record there is.
+    /// The log start offset.
     Earliest,
-    /// The end.
+    /// The end offset.
     Latest,
-    /// This offset.
+    /// An absolute offset.
     Offset(i64),
-    /// What is committed, so many records further on, or back.
+    /// The committed offset plus a positive or negative amount.
     Shift(i64),
-    /// What is committed; the end where nothing is.
+    /// The committed offset, or the end offset if there is none.
     Current,
-    /// The first record at or after a time, `None` if there is none.
+    /// The offset of the first record at or after a time; `None` if there is no such record.
     FirstSince(Option<Offset>),
 }
 
-/// What is known of a partition.
+/// The current offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// Topic.
     pub(super) topic: String,
-    /// Partition.
     pub(super) partition: PartitionIndex,
-    /// First offset there is.
     pub(super) first: Offset,
-    /// End of the log.
+    /// The high watermark.
     pub(super) end: Offset,
-    /// What the group has committed.
+    /// The group's committed offset.
     pub(super) committed: Option<Offset>,
 }
 
-/// A partition and where it is taken.
+/// The planned reset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Planned {
-    /// Topic and partition, and what is committed now.
     pub(super) place: Place,
     /// The new offset, within the log.
     pub(super) offset: Offset,
-    /// What a person should know about it.
     pub(super) warning: Option<Warning>,
 }
 
-/// Why the new offset is another one than was asked for.
+/// Why the new offset differs from the requested one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Warning {
-    /// It lies before the first record, which is taken.
+    /// The requested offset is below the log start offset, which is used instead.
     BeforeFirst(i64),
-    /// It lies beyond the end, which is taken.
+    /// The requested offset is beyond the end offset, which is used instead.
     BeyondEnd(i64),
-    /// There is no record since the time asked for; the end is taken.
+    /// No record is at or after the requested time; the end offset is used.
     NoneSince,
-    /// Nothing is committed; the end is taken.
+    /// The group has no committed offset; the end offset is used.
     NoneCommitted,
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::BeforeFirst(offset) => write!(f, "{offset} is before the first record"),
-            Self::BeyondEnd(offset) => write!(f, "{offset} is beyond the end"),
-            Self::NoneSince => f.write_str("no record since then: the end"),
-            Self::NoneCommitted => f.write_str("nothing is committed: the end"),
+            Self::BeforeFirst(offset) => write!(f, "{offset} is below the log start offset"),
+            Self::BeyondEnd(offset) => write!(f, "{offset} is beyond the end offset"),
+            Self::NoneSince => f.write_str("no record at or after that time; using the end offset"),
+            Self::NoneCommitted => f.write_str("no committed offset; using the end offset"),
         }
     }
 }
 
-/// A partition cannot be shifted from where it is not.
+/// A shift was requested for a partition without a committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{topic}-{partition} cannot be shifted: the group has committed no offset for it")]
+#[error("{topic}-{partition} cannot be shifted: the group has no committed offset for it")]
 pub(super) struct NothingToShift {
     topic: String,
     partition: PartitionIndex,
 }
 
-/// Where `target` takes a partition.
+/// Resolves `target` to an offset within the log.
 pub(super) fn plan(place: Place, target: Target) -> Result<Planned, NothingToShift> {
     let end = |warning| (place.end.get(), Some(warning));
     let (wanted, warning) = match target {
@@ -118,7 +113,7 @@ fn clamp(place: &Place, wanted: i64) -> (Offset, Option<Warning>) {
 mod tests {
     use super::*;
 
-    /// Records 10 to 19.
+    /// A partition with the offsets 10 to 19.
     fn place(committed: Option<i64>) -> Place {
         Place {
             topic: "t".to_owned(),
@@ -182,7 +177,7 @@ mod tests {
         let error = plan(place(None), Target::Shift(1)).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "t-3 cannot be shifted: the group has committed no offset for it"
+            "t-3 cannot be shifted: the group has no committed offset for it"
         );
     }
 

@@ -1,4 +1,5 @@
-//! `highwater group reset-offsets`: which offsets, and setting them. What becomes of a partition is decided in `plan`.
+//! `highwater group reset-offsets`: selects the partitions, resolves the target and commits the new
+//! offsets. `plan` computes the offset of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -20,29 +21,32 @@ use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, CommittedOffset, Coordinated, OffsetAt, Topics};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
-/// Most bytes of `--from-file`: room for a million partitions.
+/// The size limit of `--from-file`, enough for a million partitions.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Which group, which partitions, and where to.
 #[derive(Debug, Args)]
 pub struct ResetArguments {
-    /// Name of the group; one that does not exist is made
+    /// Group id; the group is created if it does not exist
     group: String,
-    /// A topic, or some of its partitions; may be repeated
-    #[arg(long = "topic", value_name = "TOPIC[:N,...]", conflicts_with_all = ["all_topics", "from_file"])]
+    /// Topic, optionally with a list of partitions; may be repeated
+    #[arg(
+        long = "topic",
+        value_name = "TOPIC[:N,...]",
+        conflicts_with_all = ["all_topics", "from_file"]
+    )]
     topics: Vec<TopicScope>,
-    /// Everything that the group has committed offsets for
+    /// Reset all partitions for which the group has committed offsets
     #[arg(long, conflicts_with = "from_file")]
     all_topics: bool,
     #[command(flatten)]
     goal: Goal,
-    /// Do it; without this the command only shows what it would do
+    /// Commit the new offsets; without this flag the command is a dry run
     #[arg(long)]
     execute: bool,
-    /// Only show what would be done; this is the default
+    /// Only show the new offsets (default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Print topic,partition,offset instead of a table, as --from-file reads it
+    /// Print topic,partition,offset lines for --from-file instead of a table
     #[arg(long)]
     export: bool,
     #[command(flatten)]
@@ -52,39 +56,39 @@ pub struct ResetArguments {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Goal {
-    /// To the first record there is
+    /// Reset to the log start offset
     #[arg(long)]
     to_earliest: bool,
-    /// To the end
+    /// Reset to the end offset
     #[arg(long)]
     to_latest: bool,
-    /// To this offset
+    /// Reset to this offset
     #[arg(long, value_name = "OFFSET")]
     to_offset: Option<i64>,
-    /// To the first record at or after this time (ISO 8601; UTC unless it says otherwise)
+    /// Reset to the first record at or after this ISO 8601 time; the default time zone is UTC
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     to_datetime: Option<Timestamp>,
-    /// So many records on, or back
+    /// Shift the committed offset by N, which may be negative
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
-    /// To the first record that is no older (such as 15m, 1h30m or PT15M)
+    /// Reset to the first record that is at most this old, such as 15m, 1h30m or PT15M
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     by_duration: Option<Duration>,
-    /// To what is committed: to pin it within the log, or to export it
+    /// Keep the committed offset, clamped to the log; useful with --export
     #[arg(long)]
     to_current: bool,
-    /// To the offsets of a file with lines topic,partition,offset
+    /// Reset to the offsets in a CSV file of topic,partition,offset lines
     #[arg(long, value_name = "FILE")]
     from_file: Option<PathBuf>,
 }
 
 impl Goal {
-    /// The time that it names, if it names one.
+    /// The target time, for `--to-datetime` and `--by-duration`.
     fn time(&self) -> Option<Timestamp> {
         self.to_datetime.or_else(|| self.by_duration.map(ago))
     }
 
-    /// The target of every partition alike; `None` if it depends on the partition.
+    /// The target for all partitions; `None` if it must be resolved per partition.
     fn target(&self) -> Option<Target> {
         if self.to_earliest {
             return Some(Target::Earliest);
@@ -137,16 +141,16 @@ fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, CommandError> {
     let entries = entries.map_err(|what| CommandError::Usage(format!("{name}: {what}")))?;
     if entries.is_empty() {
         return Err(CommandError::Usage(format!(
-            "{name} says nothing about group {}",
+            "{name} has no offsets for group {}",
             printable(group)
         )));
     }
     Ok(entries)
 }
 
-/// Members would overwrite what is set here with their next commit.
+/// Fails if the group has members, whose next commit would overwrite the reset offsets.
 async fn check_inactive(client: &mut Client, group: &str) -> Result<(), CommandError> {
-    // Where nobody has ever used a group, this makes the topic that the offsets go to.
+    // FindCoordinator creates `__consumer_offsets` if no group has been used yet.
     client.coordinator(Coordinated::Group(group)).await.map_err(|error| failed(&error))?;
     match client.describe_group(group).await {
         Ok(described) if described.members.is_empty() => Ok(()),
@@ -156,7 +160,8 @@ async fn check_inactive(client: &mut Client, group: &str) -> Result<(), CommandE
                 if count == 1 { "1 member".to_owned() } else { format!("{count} members") };
             let group = printable(group);
             Err(CommandError::Failed(format!(
-                "group {group} is {state} with {members}: its offsets can be reset once they have left"
+                "group {group} is {state} with {members}; stop all members before resetting its \
+                 offsets"
             )))
         }
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
@@ -172,13 +177,14 @@ async fn scope(
     let group = printable(&arguments.group);
     if arguments.all_topics {
         if committed.is_empty() {
-            let text = format!("group {group} has committed no offsets: name topics with --topic");
+            let text =
+                format!("group {group} has no committed offsets; specify topics with --topic");
             return Err(CommandError::Failed(text));
         }
         return Ok(committed.keys().cloned().collect());
     }
     if arguments.topics.is_empty() {
-        let text = "which topics? --topic TOPIC names one, --all-topics takes all that the group has committed offsets for";
+        let text = "no topics specified; use --topic TOPIC or --all-topics";
         return Err(CommandError::Usage(text.to_owned()));
     }
     let mut all = BTreeSet::new();
@@ -219,7 +225,7 @@ async fn places(
     partitions.into_iter().map(place).collect()
 }
 
-/// A target for each place.
+/// Resolves the target of each partition.
 async fn targets(
     client: &mut Client,
     goal: &Goal,
@@ -229,13 +235,13 @@ async fn targets(
     if let Some(entries) = entries {
         let offset = |entry: Entry| ((entry.topic, entry.partition), entry.offset);
         let offsets: BTreeMap<Named, i64> = entries.into_iter().map(offset).collect();
-        // Both are in the order of topics and partitions.
+        // Both are sorted by topic and partition.
         return Ok(offsets.into_values().map(Target::Offset).collect());
     }
     if let Some(target) = goal.target() {
         return Ok(vec![target; places.len()]);
     }
-    let time = goal.time().expect("clap wants one of the goals, and all others are done with");
+    let time = goal.time().expect("clap requires a target, and all others are handled above");
     let mut targets = Vec::with_capacity(places.len());
     for run in places.chunk_by(|a, b| a.topic == b.topic) {
         let partitions: Vec<PartitionIndex> = run.iter().map(|place| place.partition).collect();
@@ -287,17 +293,17 @@ fn show(
     }
     table.write(out)?;
     if !arguments.execute {
-        writeln!(out, "nothing was changed; --execute does it")?;
+        writeln!(out, "dry run: nothing was changed; add --execute to commit these offsets")?;
     }
     Ok(())
 }
 
-/// Lines for --from-file; warnings go where they do not disturb them.
+/// Writes the CSV for `--from-file`. Warnings go to standard error.
 fn export(planned: &[Planned], out: &mut dyn Write) -> io::Result<()> {
     for Planned { place, offset, warning } in planned {
         let Place { topic, partition, .. } = place;
         if let Some(warning) = warning {
-            // Whoever has closed standard error does not want to know.
+            // A closed standard error is not a reason to fail.
             let _ = writeln!(io::stderr(), "{topic}-{partition}: {warning}");
         }
         writeln!(out, "{topic},{partition},{offset}")?;

@@ -1,15 +1,14 @@
-//! Which partitions a command is about: `--topic NAME[:N,N]`.
+//! Parses the partition selection `--topic NAME[:N,N]`.
 
 use std::str::FromStr;
 
 use crate::types::{PartitionIndex, TopicName};
 
-/// A topic, or some partitions of it.
+/// A topic, optionally restricted to some of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicScope {
-    /// Name.
     pub(super) topic: String,
-    /// Which partitions; `None` for all.
+    /// `None` selects all partitions.
     pub(super) partitions: Option<Vec<PartitionIndex>>,
 }
 
@@ -17,7 +16,7 @@ impl FromStr for TopicScope {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // A topic's name has no colon in it.
+        // A topic name cannot contain a colon.
         let (topic, partitions) = match text.split_once(':') {
             Some((topic, partitions)) => (topic, Some(partitions)),
             None => (text, None),

@@ -1,4 +1,4 @@
-//! How long the first record that a group has not read has been waiting.
+//! Consumer lag in time: the age of the oldest record that a group has not consumed.
 
 use std::time::Duration;
 
@@ -12,13 +12,14 @@ use crate::log::Isolation;
 use crate::log::scan::scan;
 use crate::types::{Offset, Timestamp};
 
-/// Enough for one batch, which comes whole however large it is.
+/// The broker always returns at least one complete batch, whatever its size.
 const FETCH_BYTES: i32 = 1;
 
-/// Batches without a record that counts (ends of transactions, what compaction has left) that are passed before giving up.
+/// How many batches without a usable record (transaction markers, batches emptied by compaction)
+/// are skipped before giving up.
 const FETCHES_MAX: usize = 16;
 
-/// Age of the record at `committed`, or of the next one there is. `None` if there is none.
+/// The age of the first record at or after `committed`; `None` if there is none.
 pub(super) async fn behind(
     client: &mut Client,
     named: &Named,
@@ -40,7 +41,7 @@ pub(super) async fn behind(
         };
         let fetched = client.fetch(from).await.map_err(|error| failed(&error))?;
         let Some((_, stored)) = scan(&fetched.records).next() else { break };
-        // A batch that cannot be read is a matter for whoever consumes it, not for this question.
+        // An unreadable batch is skipped; reporting it is the job of the consumer.
         let records = record::read(&stored).unwrap_or_default();
         if let Some(record) = records.iter().find(|record| record.offset >= next) {
             return Ok(age(record.timestamp, SystemClock::default().wall()));
@@ -54,7 +55,7 @@ fn age(timestamp: Timestamp, now: Timestamp) -> Option<Duration> {
     if timestamp < Timestamp::new(0) {
         return None;
     }
-    // A clock that runs ahead has written a record of the future: it waits since now.
+    // A timestamp in the future counts as age zero.
     let millis = now.get().saturating_sub(timestamp.get());
     Some(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
 }

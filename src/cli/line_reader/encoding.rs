@@ -1,16 +1,17 @@
-//! Recognizes UTF-16 and UTF-32 at the start of a stream, and converts them to UTF-8.
+//! Detects UTF-16 and UTF-32 at the start of a stream and converts them to UTF-8.
 
 use std::borrow::Cow;
 
 use crate::config::{WIDE_ENCODINGS, WideEncoding};
 
-/// Input without a byte order mark is judged by its first line, up to this length.
+/// The encoding of input without a byte order mark is detected from its first line, up to this
+/// length.
 const SAMPLE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
     state: State,
-    /// The sample so far, or the start of a character.
+    /// The sample collected so far, or an incomplete character.
     pending: Vec<u8>,
 }
 
@@ -23,8 +24,8 @@ enum State {
 }
 
 impl Decoder {
-    /// The bytes to read lines from, and the name of the encoding if invalid input follows them.
-    /// An empty `input` is the end.
+    /// Returns the decoded bytes, and the name of the encoding if invalid input follows them. An
+    /// empty `input` marks the end of the stream.
     pub fn decode<'a>(&mut self, input: &'a [u8]) -> (Cow<'a, [u8]>, Option<&'static str>) {
         if matches!(self.state, State::Bytes) {
             return (Cow::Borrowed(input), None);
@@ -45,8 +46,8 @@ impl Decoder {
         }
     }
 
-    /// The name of the encoding if `last_line`, which has no line end, is really ASCII lines that
-    /// were appended to UTF-16.
+    /// Returns the name of the encoding if `last_line`, which has no line ending, is really ASCII
+    /// text that was appended to a UTF-16 file.
     pub fn misread(&self, last_line: &[u8]) -> Option<&'static str> {
         let name = self.name()?;
         let units = || String::from_utf8_lossy(last_line).encode_utf16().collect::<Vec<_>>();
@@ -68,7 +69,7 @@ impl Decoder {
 
 fn recognize(start: &[u8], is_end: bool) -> State {
     let sample = &start[..start.len().min(SAMPLE_BYTES_MAX)];
-    // A line that was typed must not wait for the next one.
+    // A line typed on a terminal must not be held back until the next one.
     let is_typed =
         sample.ends_with(b"\n") && !sample.contains(&0) && str::from_utf8(sample).is_ok();
     let has_line = sample.iter().rev().skip(3).any(|byte| matches!(byte, b'\n' | b'\r'));
@@ -82,14 +83,14 @@ fn recognize(start: &[u8], is_end: bool) -> State {
     found.map_or(State::Bytes, State::Wide)
 }
 
-/// True for printable ASCII and a line feed, which as UTF-16 would read as a line of CJK characters
-/// without an end.
+/// Whether the bytes are printable ASCII ending in a line feed. As UTF-16 they would decode to an
+/// unterminated line of CJK characters.
 fn is_ascii_line(bytes: &[u8]) -> bool {
     let is_text = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     bytes.len() > 2 && bytes.ends_with(b"\n") && bytes.iter().all(is_text)
 }
 
-/// Binary data can decode without an error too, but hardly to lines of printable text.
+/// Binary data can decode without an error too, but rarely to lines of printable text.
 fn is_likely(wide: &WideEncoding, sample: &[u8]) -> bool {
     let (text, _, is_valid) = wide.decode_prefix(sample);
     let is_printable = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');

@@ -1,7 +1,7 @@
-//! Splits input into lines, however it was saved, as it arrives.
+//! Splits streaming input into lines, whatever its encoding and line endings.
 //!
-//! A line ends with LF, CRLF or CR, as for Kafka's console producer. UTF-16 and UTF-32 are
-//! converted to UTF-8 (`encoding`), and byte order marks are dropped. Other bytes pass unchanged.
+//! A line ends with LF, CRLF or CR, as in Kafka's console producer. UTF-16 and UTF-32 are converted
+//! to UTF-8 (`encoding`), and byte order marks are dropped. All other bytes pass through unchanged.
 
 mod encoding;
 #[cfg(test)]
@@ -11,15 +11,16 @@ use std::ops::Range;
 
 use self::encoding::Decoder;
 
-/// Kafka's default for the size of a request.
+/// Kafka's default `socket.request.max.bytes`.
 const LINE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
-/// CRs before an LF that count as one line end: a file that was converted twice has two.
+/// How many CRs before an LF count as one line ending. A file that was converted to CRLF twice has
+/// two.
 const RETURNS_MAX: u64 = 2;
 
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// How input is read.
+/// How the input is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Text,
@@ -27,10 +28,10 @@ pub(super) enum Mode {
     Raw,
 }
 
-/// Why the input ends early. The lines before it are valid.
+/// Why the rest of the input cannot be read. The lines before the error are valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum TextError {
-    #[error("line {line} is not valid {encoding}, which the input begins in")]
+    #[error("line {line} is not valid {encoding}, the detected encoding of the input")]
     Encoding { line: u64, encoding: &'static str },
     #[error("line {line} is longer than {LINE_BYTES_MAX} bytes")]
     TooLong { line: u64 },
@@ -40,11 +41,12 @@ pub(super) enum TextError {
 pub(super) struct LineReader {
     mode: Mode,
     decoder: Decoder,
-    /// The complete lines of the last call, then the incomplete one; without line ends.
+    /// The lines completed by the last `feed`, followed by the incomplete line, without line
+    /// endings.
     bytes: Vec<u8>,
     lines: Vec<Range<usize>>,
     lines_before: u64,
-    /// CRs since the last other byte. With an LF after them they are all one line end.
+    /// The number of consecutive CRs just read. If an LF follows, they all form one line ending.
     returns: u64,
 }
 
@@ -54,7 +56,8 @@ impl LineReader {
         Self { mode, decoder, bytes: Vec::new(), lines: Vec::new(), lines_before: 0, returns: 0 }
     }
 
-    /// Takes the next bytes, none at the end of the input, and forgets the lines of the last call.
+    /// Processes the next bytes and discards the lines of the previous call. Empty input marks the
+    /// end of the stream.
     pub fn feed(&mut self, input: &[u8]) -> Result<(), TextError> {
         self.bytes.drain(..self.line_start());
         self.lines_before += self.lines.len() as u64;
@@ -89,13 +92,13 @@ impl LineReader {
         Ok(())
     }
 
-    /// The lines that the last call has completed, with their numbers.
+    /// The lines completed by the last `feed`, with their line numbers.
     pub fn lines(&self) -> impl Iterator<Item = (u64, &[u8])> {
         let lines = self.lines.iter().map(|range| self.without_mark(&self.bytes[range.clone()]));
         (self.lines_before + 1..).zip(lines)
     }
 
-    /// The encoding that is converted from, if any.
+    /// The source encoding, if the input is being converted.
     pub fn encoding(&self) -> Option<&'static str> {
         self.decoder.name()
     }
@@ -129,7 +132,7 @@ impl LineReader {
         self.lines.last().map_or(0, |last| last.end)
     }
 
-    /// Concatenated files have a mark at the start of each.
+    /// Concatenated files have a byte order mark at the start of each file.
     fn without_mark<'a>(&self, line: &'a [u8]) -> &'a [u8] {
         line.strip_prefix(UTF_8_MARK).filter(|_| self.mode == Mode::Text).unwrap_or(line)
     }

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// All lines of an input that arrives in pieces, and the error after them.
+/// Feeds the input in chunks and returns all lines, and the error that followed them.
 fn read(mode: Mode, input: &[u8], piece: usize) -> (Vec<Vec<u8>>, Option<TextError>) {
     let (mut reader, mut lines) = (LineReader::new(mode), Vec::new());
     for piece in input.chunks(piece).chain([&[][..]]) {

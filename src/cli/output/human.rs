@@ -1,8 +1,8 @@
-//! Durations, counts and sizes for people.
+//! Formats durations, counts and sizes for display.
 
 use std::time::Duration;
 
-/// The two largest units of a duration.
+/// Formats a duration with its two largest units, such as `2h5m`.
 pub(in crate::cli) fn spoken(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
@@ -17,12 +17,12 @@ pub(in crate::cli) fn spoken(duration: Duration) -> String {
     }
 }
 
-/// `1 record`, `2 records`.
+/// Formats a count with a regular noun: `1 record`, `2 records`.
 pub(in crate::cli) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// A size in binary units, as one word: `512B`, `1.5GiB`.
+/// Formats a size in binary units, without a space: `512B`, `1.5GiB`.
 pub(in crate::cli) fn sized(bytes: i64) -> String {
     let (mut size, mut unit) = (bytes as f64, None);
     for next in ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] {

@@ -1,10 +1,10 @@
-//! Columns of text, as wide as what is in them.
+//! Text tables whose columns are as wide as their contents.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
 
-/// Text from a client, made safe for one line of a terminal: control characters, line separators
-/// and bidirectional overrides become escapes such as `\n` and `\u{1b}`.
+/// Makes untrusted text safe to print on one terminal line: control characters, line separators and
+/// bidirectional overrides become escapes such as `\n` and `\u{1b}`.
 pub(in crate::cli) fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
@@ -23,19 +23,18 @@ fn needs_escape(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Rows under a heading.
+/// A table with a header row and `N` columns.
 #[derive(Debug)]
 pub(in crate::cli) struct Table<const N: usize> {
     rows: Vec<[String; N]>,
 }
 
 impl<const N: usize> Table<N> {
-    /// A table without rows.
     pub(in crate::cli) fn new(heading: [&str; N]) -> Self {
         Self { rows: vec![heading.map(str::to_owned)] }
     }
 
-    /// Adds a row; an empty field is shown as `-`, and control characters are escaped.
+    /// Adds a row. An empty field is shown as `-`, and control characters are escaped.
     pub(in crate::cli) fn push(&mut self, row: [String; N]) {
         let shown = |field: String| match field.is_empty() {
             true => "-".to_owned(),
@@ -44,7 +43,7 @@ impl<const N: usize> Table<N> {
         self.rows.push(row.map(shown));
     }
 
-    /// Writes heading and rows, fields two spaces apart, nothing behind the last.
+    /// Writes the table with two spaces between columns and no trailing whitespace.
     pub(in crate::cli) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let len = |field: &String| field.chars().count();
         let widths: [usize; N] = std::array::from_fn(|column| {
@@ -53,7 +52,7 @@ impl<const N: usize> Table<N> {
         for row in &self.rows {
             let mut line = String::new();
             for (field, width) in row.iter().zip(widths) {
-                // Not `{field:width$}`, which panics above a width of 65,535.
+                // `{field:width$}` would panic for a width above 65,535.
                 line.push_str(field);
                 line.extend(std::iter::repeat_n(' ', width - len(field) + 2));
             }

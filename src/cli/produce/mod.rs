@@ -1,7 +1,7 @@
-//! `highwater produce`: lines of standard input become records.
+//! `highwater produce`: produces each line of standard input as a record.
 //!
-//! What one read of the input gives is sent at once, so a person who types sees each line go out, and a file goes in batches
-//! of the size of the buffer. One request is in flight at a time.
+//! The lines of each read are sent immediately, so a typed line is produced at once and a file is
+//! sent in batches of the buffer size. One request is in flight at a time.
 
 mod parse;
 mod partitioner;
@@ -23,14 +23,13 @@ use super::record::Header;
 use crate::config::Codec;
 use crate::kafka::client;
 
-/// Bytes read from the input at once.
+/// The size of the input buffer.
 const INPUT_BYTES: usize = 512 * 1024;
 
-/// What to produce, and where to.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Each line is a record. Lines end with LF, CRLF or CR; UTF-16 and UTF-32 are converted to UTF-8, \
-and a byte order mark is dropped. If a line is refused, all lines before it are written.
+and a byte order mark is dropped. If a line is rejected, all earlier lines are still written.
 
 Examples:
   echo hello | highwater produce orders
@@ -40,42 +39,44 @@ Examples:
 pub struct ProduceArguments {
     /// Topic to write to
     topic: String,
-    /// What stands between key and value in a line; lines are values only unless given. \t is a tab, \xNN a byte
+    /// Separator between the key and the value; without it, records have no key. \t is a tab and
+    /// \xNN is a byte
     #[arg(long, short, value_name = "TEXT")]
     key_separator: Option<String>,
-    /// A key or value that reads exactly so is null
+    /// Treat a key or value equal to this text as null
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
-    /// A header of every record; without `=` its value is null; may be repeated
+    /// Header to add to every record; without `=` its value is null; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
-    /// Write to this partition; otherwise keys are hashed as by the Java client (murmur2; kcat needs -X
-    /// partitioner=murmur2_random to agree), and lines without a key go round-robin
+    /// Write to this partition. By default, keys are hashed with murmur2 as in the Java client
+    /// (kcat needs -X partitioner=murmur2_random to match), and records without a key are
+    /// distributed round-robin
     #[arg(long, short, value_name = "N")]
     partition: Option<i32>,
-    /// How to compress
+    /// Compression codec
     #[arg(long, short, value_enum, default_value_t = CodecName::None)]
     codec: CodecName,
-    /// What to wait for
+    /// Acknowledgement to wait for
     #[arg(long, short, value_enum, default_value_t = AcksName::All)]
     acks: AcksName,
-    /// Send bytes exactly as they are: only LF ends a line, and nothing is converted
+    /// Send bytes unchanged: only LF ends a line, and the encoding is not converted
     #[arg(long, conflicts_with = "trim")]
     raw: bool,
     /// Remove whitespace around keys and values, and skip blank lines
     #[arg(long)]
     trim: bool,
-    /// Fail if the topic does not exist, even where the broker creates topics automatically
+    /// Fail if the topic does not exist, even if the broker creates topics automatically
     #[arg(long)]
     no_create: bool,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// A codec by its Kafka name.
+/// A compression codec, named as in Kafka's `compression.type`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum CodecName {
-    /// As it is
+    /// No compression
     None,
     /// gzip
     Gzip,
@@ -87,15 +88,15 @@ pub enum CodecName {
     Zstd,
 }
 
-/// What a write waits for.
+/// An acknowledgement level, named as in Kafka's `acks`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum AcksName {
-    /// Until the records are as safe as the broker's durability promises
+    /// Wait until the records are as durable as the topic's durability mode guarantees
     All,
-    /// Until they are appended
+    /// Wait until the records are appended
     #[value(name = "1")]
     One,
-    /// For nothing
+    /// Do not wait for a response
     #[value(name = "0")]
     Zero,
 }
@@ -125,7 +126,7 @@ impl From<AcksName> for client::Acks {
 fn header(text: &str) -> Result<Header, String> {
     match text.split_once('=') {
         Some(("", _)) | None if text.is_empty() || text.starts_with('=') => {
-            Err("a header needs a name".to_owned())
+            Err("the header name is empty".to_owned())
         }
         Some((name, value)) => Ok((name.to_owned(), Some(value.as_bytes().to_vec()))),
         None => Ok((text.to_owned(), None)),
@@ -137,7 +138,7 @@ pub(super) fn run(arguments: &ProduceArguments, out: &mut dyn Write) -> Result<(
     connect::run(produce(arguments, &mut input, out))
 }
 
-/// Sends everything that `input` has and says how much it was.
+/// Sends all of `input` and reports the number of records.
 pub(super) async fn produce(
     arguments: &ProduceArguments,
     input: &mut dyn BufRead,
@@ -156,7 +157,7 @@ pub(super) async fn produce(
     Err(CommandError::Failed(text))
 }
 
-/// An error comes with the number of the first line that is not written.
+/// An error is returned with the number of the first line that was not written.
 async fn send_all(
     arguments: &ProduceArguments,
     input: &mut dyn BufRead,
@@ -167,7 +168,7 @@ async fn send_all(
     loop {
         let read = input.fill_buf();
         let read =
-            read.map_err(|error| (format!("reading the input failed: {error}"), next_line))?;
+            read.map_err(|error| (format!("failed to read the input: {error}"), next_line))?;
         let (length, known) = (read.len(), reader.encoding());
         let fed =
             reader.feed(read).map_err(|error| format!("{error}; --raw sends bytes unchanged"));

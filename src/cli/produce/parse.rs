@@ -1,4 +1,4 @@
-//! Turns a line into a key and a value, and notices input that was probably not meant as it is.
+//! Splits a line into a key and a value, and warns about input that is probably unintended.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::ProduceArguments;
 use crate::cli::output::progress::note;
 use crate::cli::output::table::printable;
 
-/// A record to be; null is `None`.
+/// A parsed line. `None` is a null key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Line<'a> {
     pub number: u64,
@@ -19,7 +19,7 @@ pub(super) struct Parser<'a> {
     arguments: &'a ProduceArguments,
     /// Empty if lines have no key.
     separator: Vec<u8>,
-    /// Each warning is given once.
+    /// The warnings that were already printed; each is printed once.
     warned: BTreeSet<&'static str>,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Parser<'a> {
         Self { arguments, separator, warned: BTreeSet::new() }
     }
 
-    /// `None` for a blank line that is skipped.
+    /// Returns `None` for a blank line that is skipped.
     pub fn parse<'l>(&mut self, number: u64, line: &'l [u8]) -> Result<Option<Line<'l>>, String> {
         let width = self.separator.len();
         let at = line.windows(width.max(1)).position(|window| window == self.separator);
@@ -79,7 +79,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `\t`, `\xNN` and `\\` as kcat reads them; any other backslash stands for itself.
+/// Resolves `\t`, `\xNN` and `\\` as kcat does. Any other backslash is literal.
 fn unescape(text: &str) -> Vec<u8> {
     let digit = |byte: &u8| char::from(*byte).to_digit(16);
     let (mut rest, mut bytes) = (text.as_bytes(), Vec::new());

@@ -1,4 +1,4 @@
-//! Which partition a record goes to: by its key, as the Java client's default partitioner does.
+//! Assigns keyed records to partitions like the Java client's default partitioner.
 
 /// Kafka's `Utils.murmur2`, a 32-bit MurmurHash2 with a fixed seed.
 fn murmur2(bytes: &[u8]) -> i32 {
@@ -21,7 +21,7 @@ fn murmur2(bytes: &[u8]) -> i32 {
     (hash ^ hash >> 15) as i32
 }
 
-/// The partition of a key among `count`, where the Java client would put it.
+/// The partition that the Java client chooses for `key`, out of `count` partitions.
 pub(super) fn partition_of(key: &[u8], count: usize) -> usize {
     let positive = murmur2(key) & i32::MAX;
     positive.unsigned_abs() as usize % count.max(1)
@@ -31,7 +31,7 @@ pub(super) fn partition_of(key: &[u8], count: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// Values of Kafka's `UtilsTest.testMurmur2`.
+    /// The expected values come from Kafka's `UtilsTest.testMurmur2`.
     #[test]
     fn hashes_are_those_of_kafka() {
         assert_eq!(murmur2(b"21"), -973_932_308);

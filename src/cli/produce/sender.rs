@@ -1,4 +1,4 @@
-//! Sends records in batches that the topic accepts, and knows which lines are written.
+//! Sends records in batches that fit the topic's size limit, and tracks which lines were written.
 
 use std::collections::VecDeque;
 
@@ -18,19 +18,19 @@ use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::compress::Compression;
 use crate::types::PartitionIndex;
 
-/// Most uncompressed bytes in a batch, unless the topic's limit is lower.
+/// The maximum uncompressed size of a batch, unless the topic's limit is lower.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
 
-/// A request takes no further batch once it has this many bytes.
+/// No further batch is added to a request of this size.
 const REQUEST_BYTES: usize = 1024 * 1024;
 
-/// Most bytes that a record has beside its key, value and headers.
+/// The maximum size of a record apart from its key, value and headers.
 const RECORD_OVERHEAD_MAX: usize = 32;
 
-/// Most bytes that a header has beside its name and value.
+/// The maximum size of a header apart from its name and value.
 const HEADER_OVERHEAD_MAX: usize = 10;
 
-/// The lines that wait for each partition.
+/// The unsent lines of each partition.
 type Queues<'l> = Vec<VecDeque<Line<'l>>>;
 
 pub(super) struct Sender<'a> {
@@ -38,7 +38,7 @@ pub(super) struct Sender<'a> {
     client: Client,
     clock: SystemClock,
     partitions: Vec<PartitionIndex>,
-    /// Index into `partitions` for the next record without a key.
+    /// The index into `partitions` of the last record without a key.
     next: usize,
     batch_bytes_max: usize,
     pub progress: Progress,
@@ -50,7 +50,8 @@ impl<'a> Sender<'a> {
     pub async fn open(arguments: &'a ProduceArguments) -> Result<Self, CommandError> {
         let mut client = arguments.address.connect().await?;
         let partitions = partitions(&mut client, arguments).await?;
-        // With acks=0 no refusal comes back, so the limit must be known beforehand.
+        // With acks=0 the broker cannot report an oversized batch, so the limit must be known in
+        // advance.
         let limit = client.batch_limit(&arguments.topic).await.map_err(|error| failed(&error))?;
         Ok(Self {
             arguments,
@@ -64,7 +65,8 @@ impl<'a> Sender<'a> {
         })
     }
 
-    /// Writes the lines. One that may be too large goes alone, after all before it.
+    /// Writes the lines. A line that may exceed the batch limit is sent alone, after all earlier
+    /// lines.
     pub async fn send(&mut self, lines: &[Line<'_>]) -> Result<(), CommandError> {
         let mut queues: Queues<'_> = vec![VecDeque::new(); self.partitions.len()];
         for line in lines {
@@ -111,7 +113,8 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Sends a batch to each of some partitions, and removes what is written from the queues.
+    /// Sends one request with at most one batch per partition, and dequeues the lines that were
+    /// written.
     async fn send_request(&mut self, queues: &mut Queues<'_>) -> Result<(), CommandError> {
         let (mut sent, mut batches, mut request_bytes) = (Vec::new(), Vec::new(), 0);
         for (place, queue) in queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty()) {
@@ -143,7 +146,7 @@ impl<'a> Sender<'a> {
         outcome
     }
 
-    /// The first lines of a queue; at least one.
+    /// Builds a batch from the first lines of a queue; it holds at least one.
     fn batch(&self, queue: &VecDeque<Line<'_>>) -> BatchBuilder {
         let compression = Compression::default_of(self.arguments.codec.into());
         let mut batch = BatchBuilder::new(BatchTemplate { compression, ..Default::default() });
@@ -164,7 +167,7 @@ fn is_too_large(error: &ClientError) -> bool {
     matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
 }
 
-/// The partitions to write to; at least one.
+/// The partitions to write to; never empty.
 async fn partitions(
     client: &mut Client,
     arguments: &ProduceArguments,
@@ -183,13 +186,13 @@ async fn partitions(
     let there: Vec<i32> =
         cluster.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
     match arguments.partition {
-        None if there.is_empty() => Err(CommandError::Failed(format!("{topic} has no partition"))),
+        None if there.is_empty() => Err(CommandError::Failed(format!("{topic} has no partitions"))),
         None => Ok(there.into_iter().map(PartitionIndex::new).collect()),
         Some(one) if there.contains(&one) => Ok(vec![PartitionIndex::new(one)]),
         Some(one) => {
             let count = there.len();
             Err(CommandError::Usage(format!(
-                "{topic} has {count} partitions, from 0: there is no {one}"
+                "partition {one} does not exist: {topic} has {count} partitions, numbered from 0"
             )))
         }
     }

@@ -1,4 +1,4 @@
-//! The repair of the metadata log.
+//! Repairs the metadata log.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::metadata::journal::salvage::{LaterRecords, Salvage};
 use crate::storage::{DirectoryName, METADATA_DIRECTORY};
 
 impl Repair<'_> {
-    /// True if the log can be loaded afterwards.
+    /// Returns true if the log can be loaded afterwards.
     pub(super) fn metadata_log(&mut self) -> Result<bool, CommandError> {
         let directory = self.settings.metadata_log_dir.join(METADATA_DIRECTORY);
         let Err(refusal) = load_stopped(self.files.as_ref(), &directory, "") else {
@@ -27,7 +27,7 @@ impl Repair<'_> {
         };
         let plans: Result<Vec<_>, _> = self.arguments.shown().into_iter().map(read).collect();
         let beyond_repair =
-            |cause| CommandError::Failed(format!("this cannot be repaired: {cause}"));
+            |cause| CommandError::Failed(format!("the metadata log cannot be repaired: {cause}"));
         let plans = plans.map_err(beyond_repair)?;
         let (_, chosen) = &plans[0];
         if chosen.findings.is_empty() {
@@ -42,7 +42,7 @@ impl Repair<'_> {
             return applied.map(|_| true).map_err(|error| CommandError::Failed(error.to_string()));
         }
         if self.arguments.choice().is_none() || !self.arguments.selects(METADATA_DIRECTORY) {
-            self.line("  not repaired, and no partition can be repaired before it")?;
+            self.line("  not repaired; partitions cannot be repaired until the metadata log is")?;
             return Ok(false);
         }
         self.end(chosen.apply(self.files.as_ref(), &directory, now))
@@ -59,19 +59,20 @@ impl Repair<'_> {
         }
         if salvage.orphaned_records > 0 {
             let count = salvage.orphaned_records;
-            self.line(&format!("    {count} later records refer to what is lost and are skipped"))?;
+            self.line(&format!("    {count} later records refer to lost records and are skipped"))?;
         }
         for partition in self.disowned(&salvage.image) {
             self.line(&format!(
-                "    {partition} is not in the metadata: a start renames it to -stray"
+                "    {partition} is not in the metadata: startup will rename it to -stray"
             ))?;
         }
         self.line(
-            "    lost records may have changed configs, retention among them, or ACLs: review them",
+            "    the lost records may have changed configs (including retention) or ACLs; review \
+             them",
         )
     }
 
-    /// Partitions that have a directory and that `image` does not know, by name or by topic id.
+    /// The partitions that have a directory but are not in `image` with the same name and topic id.
     fn disowned(&self, image: &Image) -> BTreeSet<String> {
         let mut unknown = BTreeSet::new();
         for root in &self.settings.log_dirs {

@@ -1,7 +1,8 @@
-//! `highwater repair`: shows the damage in a stopped node's logs and, on command, removes it.
+//! `highwater repair`: reports the damage in a stopped node's logs and, with `--execute`, removes
+//! it.
 //!
-//! The metadata log comes first, since it says which partitions there are. A dry run repairs it on
-//! an overlay of the disk and goes on from there.
+//! The metadata log is repaired first, because it defines which partitions exist. A dry run repairs
+//! it on an overlay of the disk and continues from that state.
 
 mod metadata;
 mod partitions;
@@ -24,44 +25,44 @@ use crate::types::Offset;
 /// Show the damage in a stopped node's logs, and remove it with --execute
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Without --execute nothing is changed. Whatever is removed is saved in
-highwater-cut.* files in the log directory, and no offset is assigned a second
-time. With --execute the exit code is 1 if damage is left.
+Without --execute nothing is changed. All removed data is saved in \
+highwater-cut.* files in the log directory, and no offset is ever reused. \
+With --execute the exit code is 1 if damage remains.
 
 Examples:
-  # What is damaged, and what each choice would lose
+  # show the damage and what each option would lose
   highwater repair /data
-  # Give up the damaged batches only
+  # drop only the damaged batches
   highwater repair /data --drop-damaged --execute
-  # Give up one partition's records from the damage on
+  # truncate one partition at its first damaged batch
   highwater repair /data -p orders-3 --truncate --execute
-  # Reset a partition whose directory is gone
+  # recreate a partition whose directory is missing
   highwater repair /data -p orders-4 --recreate --next-offset 90000 --execute")]
 pub(super) struct RepairArguments {
     #[command(flatten)]
     node: NodeArguments,
-    /// Only this partition, such as orders-0 or __cluster_metadata-0; may be repeated
+    /// Repair only this partition, such as orders-0 or __cluster_metadata-0; may be repeated
     #[arg(long = "partition", short = 'p', value_name = "NAME")]
     partitions: Vec<String>,
     /// Remove the damaged batches; all others keep their offsets
     #[arg(long, conflicts_with = "truncate")]
     drop_damaged: bool,
-    /// Remove everything from the first damaged batch on
+    /// Truncate the log at the first damaged batch
     #[arg(long)]
     truncate: bool,
-    /// Create an empty log for a partition whose directory or segments are gone
+    /// Create an empty log for a partition whose directory or segments are missing
     #[arg(long)]
     recreate: bool,
-    /// Where a recreated partition continues; its last checkpointed offset unless given
+    /// First offset of the recreated log (default: the last checkpointed offset)
     #[arg(long, value_name = "OFFSET", requires_all = ["recreate", "partitions"],
         value_parser = clap::value_parser!(i64).range(0..=1 << 62))]
     next_offset: Option<i64>,
-    /// Make the changes
+    /// Apply the repair; without this flag the command is a dry run
     #[arg(long)]
     execute: bool,
 }
 
-/// What to do with a damaged log.
+/// How to repair a damaged log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Choice {
     DropDamaged,
@@ -72,7 +73,7 @@ enum Choice {
 struct Repair<'a> {
     arguments: &'a RepairArguments,
     settings: BrokerSettings,
-    /// The disk in an execution, an overlay in a dry run.
+    /// The real disk with `--execute`, otherwise an overlay.
     files: Arc<dyn FileSystem>,
     env: Env,
     out: &'a mut dyn Write,
@@ -86,12 +87,12 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     if arguments.execute && arguments.choice().is_none() && !arguments.recreate {
-        let text = "--execute needs a choice: --drop-damaged, --truncate or --recreate. Without \
+        let text = "--execute requires --drop-damaged, --truncate or --recreate. Without \
                     --execute the command shows what each would lose";
         return Err(CommandError::Usage(text.to_owned()));
     }
     let mut node = arguments.node.clone();
-    // No client is served.
+    // A repair serves no clients, so a configured authorizer is not a reason to fail.
     node.set.push((ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned()));
     let settings = node.load(disk.as_ref())?.settings;
     let files: Arc<dyn FileSystem> = match arguments.execute {
@@ -102,7 +103,7 @@ pub(super) fn run(
     let env = Env::system();
     let mut repair = Repair { arguments, settings, files, env, out, damaged: 0, repaired: 0 };
     let ran = repair.all();
-    // What was found and done goes before the error.
+    // Print the report before any error.
     repair.out.flush()?;
     ran
 }
@@ -113,7 +114,7 @@ impl RepairArguments {
         truncate.or(self.drop_damaged.then_some(Choice::DropDamaged))
     }
 
-    /// The choices whose consequences are shown.
+    /// The strategies whose consequences are printed.
     fn shown(&self) -> Vec<Choice> {
         self.choice().map_or(vec![Choice::DropDamaged, Choice::Truncate], |choice| vec![choice])
     }
@@ -141,8 +142,9 @@ impl Repair<'_> {
         match (damaged, self.arguments.execute) {
             (0, _) => self.line("No damage was found. Nothing was changed."),
             (_, false) => self.line(&format!(
-                "Damaged logs: {damaged}. This was a dry run and nothing was changed: add --execute \
-                 to one of the choices."
+                "Damaged logs: {damaged}. This was a dry run and nothing was changed: add \
+                 --execute \
+                 and one of the options above."
             )),
             (_, true) if repaired == damaged => self.line(&format!("Repaired logs: {repaired}.")),
             (_, true) => Err(CommandError::Failed(format!(
@@ -153,7 +155,7 @@ impl Repair<'_> {
 
     fn line(&mut self, text: &str) -> Result<(), CommandError> {
         match writeln!(self.out, "{}", printable(text)) {
-            // A reader that has gone must not stop a repair halfway, with exit code 0.
+            // A broken pipe must not end a repair halfway, with exit code 0.
             Err(error) if self.arguments.execute && error.kind() == io::ErrorKind::BrokenPipe => {
                 Ok(())
             }
@@ -166,7 +168,7 @@ impl Repair<'_> {
         self.line(&format!("{}:", path.display()))
     }
 
-    /// Reports how the repair of one log has ended; true if it succeeded.
+    /// Reports the result of repairing one log and returns whether it succeeded.
     fn end(&mut self, saved: io::Result<Vec<PathBuf>>) -> Result<bool, CommandError> {
         match saved {
             Ok(saved) => {
@@ -177,13 +179,13 @@ impl Repair<'_> {
                 self.line("  repaired").map(|()| true)
             }
             Err(error) => self
-                .line(&format!("  the repair failed and can be repeated: {error}"))
+                .line(&format!("  the repair failed and can be retried: {error}"))
                 .map(|()| false),
         }
     }
 }
 
-/// `offsets 20 to 20, 35 to 39`, both ends included.
+/// Formats ranges with inclusive ends: `offsets 20 to 20, 35 to 39`.
 fn offsets(ranges: &[Range<Offset>]) -> String {
     let text = |range: &Range<Offset>| format!("{} to {}", range.start, range.end.plus(-1));
     match ranges {
@@ -192,7 +194,7 @@ fn offsets(ranges: &[Range<Offset>]) -> String {
     }
 }
 
-/// The lock of a log directory. A lock file that was not there before is removed again.
+/// The lock on a log directory. Dropping it removes the lock file if this command created it.
 struct DirectoryLock {
     created: Option<(Arc<dyn FileSystem>, PathBuf)>,
     _lock: Box<dyn FileLock>,
@@ -201,7 +203,7 @@ struct DirectoryLock {
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
         if let Some((files, path)) = &self.created {
-            // One that stays does no harm.
+            // A leftover lock file is harmless.
             let _ = files.remove_if_there(path);
         }
     }
@@ -219,7 +221,7 @@ fn lock_all(
         let path = directory.join(LOCK_FILE);
         let is_new = matches!(files.stat(&path), Ok(None));
         let lock = files.lock(&path).map_err(|error| {
-            CommandError::Failed(format!("{error}: repair works on a stopped node only"))
+            CommandError::Failed(format!("{error}: stop the broker before running repair"))
         })?;
         Ok(DirectoryLock { created: is_new.then(|| (Arc::clone(files), path)), _lock: lock })
     };

@@ -1,4 +1,4 @@
-//! The repair of partitions, those of the coordinators included.
+//! Repairs partition logs, including those of the coordinators.
 
 use std::io;
 use std::path::PathBuf;
@@ -24,16 +24,18 @@ impl Repair<'_> {
         let names: Vec<String> = names.map(ToString::to_string).collect();
         let is_unknown = |named: &&String| *named != METADATA_DIRECTORY && !names.contains(named);
         if let Some(unknown) = self.arguments.partitions.iter().find(is_unknown) {
-            return Err(CommandError::Failed(format!("this node has no log of {unknown:?}")));
+            return Err(CommandError::Failed(format!(
+                "this node has no log for partition {unknown:?}"
+            )));
         }
         stored.iter().try_for_each(|log| self.stored_log(log))?;
         missing.iter().try_for_each(|log| self.missing_log(log))
     }
 
-    /// Starts a broker on an overlay to learn which logs it finds and which it misses.
+    /// Starts a broker on an overlay to find out which logs exist and which are missing.
     fn list(&self) -> Result<(Vec<StoredLog>, Vec<MissingLog>), CommandError> {
         let refused =
-            |error: StartError| CommandError::Failed(format!("a start would fail: {error}"));
+            |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
         let files = Arc::new(Overlay::of_locked(Arc::clone(&self.files)));
         let env = Env { files, ..self.env.clone() };
         let understanding = self.arguments.node.understand(&env, self.settings.clone());
@@ -41,7 +43,7 @@ impl Repair<'_> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let listed = runtime.block_on(app::open_understood(env, understanding)).map(|broker| {
             let listed = (broker.partitions.stored_logs(), broker.partitions.missing_logs());
-            // Ends its recovery, which would read the logs a second time.
+            // Cancel background recovery, which would read the logs a second time.
             broker.shutdown.request();
             listed
         });
@@ -66,7 +68,7 @@ impl Repair<'_> {
         match self.arguments.choice() {
             _ if !self.arguments.execute => Ok(()),
             Some(choice) => self.end(self.execute(log, choice)).map(drop),
-            None => self.line("  not repaired: it needs --drop-damaged or --truncate"),
+            None => self.line("  not repaired: use --drop-damaged or --truncate"),
         }
     }
 
@@ -75,7 +77,7 @@ impl Repair<'_> {
         self.line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
         for producer in plan.transactions_in_doubt() {
             self.line(&format!(
-                "    producer {producer} had a transaction open there; if its end is lost, see \
+                "    producer {producer} had an open transaction there; if its marker is lost, see \
                  `highwater txn find-hanging`"
             ))?;
         }
@@ -84,7 +86,7 @@ impl Repair<'_> {
 
     fn execute(&self, log: &StoredLog, choice: Choice) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
-        // Again, since this also finishes an interrupted compaction.
+        // Scan again on the real disk, which also completes an interrupted compaction.
         let plan = plan(&survey(files, &log.path, &log.rules)?, choice);
         if choice == Choice::Truncate {
             self.record_end(log, &plan)?;
@@ -92,12 +94,12 @@ impl Repair<'_> {
         plan.apply(files, self.env.clock.wall())
     }
 
-    /// Raises the recovery point to the log end offset, so that a crash during the truncation
-    /// leaves a log that is offline and not one that assigns those offsets again.
+    /// Raises the recovery point to the log end offset. A crash during the truncation then leaves
+    /// the log offline, instead of letting it reuse the truncated offsets.
     fn record_end(&self, log: &StoredLog, plan: &Survey) -> io::Result<()> {
         let path = log.path.with_file_name(Checkpoint::RecoveryPoint.file_name());
         let bytes = self.files.read(&path)?.unwrap_or_default();
-        // A damaged checkpoint counts as lost, as at a start.
+        // A corrupt checkpoint is ignored, as at startup.
         let mut points = decode_offsets(&bytes).unwrap_or_default();
         let point = points.insert(log.name.clone(), plan.end).unwrap_or(Offset::ZERO);
         if point >= plan.end {
@@ -121,7 +123,8 @@ impl Repair<'_> {
             "  --recreate loses all offsets below {next}; the next record gets offset {next}"
         ))?;
         self.line(&format!(
-            "    {known} is the last checkpointed offset; after a kill the log may have ended above \
+            "    {known} is the last checkpointed offset; after a crash the log may have ended \
+             above \
              it (--next-offset)"
         ))?;
         match (self.arguments.execute, self.arguments.recreate) {
@@ -129,7 +132,7 @@ impl Repair<'_> {
             (true, true) => {
                 self.end(log.reset(self.files.as_ref(), next).map(|()| Vec::new())).map(drop)
             }
-            (true, false) => self.line("  not repaired: it needs --recreate"),
+            (true, false) => self.line("  not repaired: use --recreate"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `highwater txn abort`: an abort marker written to one partition (KIP-664).
+//! `highwater txn abort`: writes an abort marker to one partition (KIP-664).
 
 use std::io::Write;
 
@@ -12,21 +12,25 @@ use crate::types::{
     Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
 };
 
-/// Which transaction.
 #[derive(Debug, Args)]
 pub struct AbortArguments {
     #[command(flatten)]
     partition: OnePartition,
-    /// Offset at which it begins there
-    #[arg(long, value_name = "OFFSET", required_unless_present = "producer_id", conflicts_with_all = ["producer_id", "producer_epoch", "coordinator_epoch"])]
+    /// First offset of the open transaction in the partition
+    #[arg(
+        long,
+        value_name = "OFFSET",
+        required_unless_present = "producer_id",
+        conflicts_with_all = ["producer_id", "producer_epoch", "coordinator_epoch"]
+    )]
     start_offset: Option<i64>,
-    /// Its producer
+    /// Producer id of the transaction
     #[arg(long, value_name = "ID", requires = "producer_epoch", requires = "coordinator_epoch")]
     producer_id: Option<i64>,
-    /// Epoch of its producer
+    /// Producer epoch of the transaction
     #[arg(long, value_name = "EPOCH", requires = "producer_id")]
     producer_epoch: Option<i16>,
-    /// Epoch of the coordinator that the partition knows; -1 counts as 0
+    /// Coordinator epoch known to the partition; -1 is treated as 0
     #[arg(long, value_name = "EPOCH", requires = "producer_id", allow_negative_numbers = true)]
     coordinator_epoch: Option<i32>,
     #[command(flatten)]
@@ -56,15 +60,17 @@ fn told(arguments: &AbortArguments) -> Option<Marker> {
     Some(marker(producer, arguments.coordinator_epoch?))
 }
 
-/// The marker of a tool is of version 1: the producer's epoch is the one that the partition knows.
+/// Builds a transaction version 1 marker, which carries the producer epoch that the partition
+/// already has.
 fn marker(producer: ProducerIdAndEpoch, coordinator_epoch: i32) -> Marker {
-    // A producer without a marker so far has no coordinator epoch; the first coordinator has 0.
+    // A producer without a previous marker has coordinator epoch -1; the first coordinator has
+    // epoch 0.
     let coordinator_epoch = coordinator_epoch.max(0);
     let version = TransactionVersion::V1;
     Marker { producer, outcome: Outcome::Abort, coordinator_epoch, version }
 }
 
-/// The transaction that begins where the arguments say.
+/// Builds the marker for the open transaction that starts at `--start-offset`.
 async fn found(client: &mut Client, arguments: &AbortArguments) -> Result<Marker, CommandError> {
     let OnePartition { topic, partition } = &arguments.partition;
     let start = arguments.start_offset.map(Offset::new);
@@ -74,8 +80,9 @@ async fn found(client: &mut Client, arguments: &AbortArguments) -> Result<Marker
     let Some(active) = producers.iter().find(begins) else {
         let offset = start.map(|start| start.to_string()).unwrap_or_default();
         return Err(CommandError::Failed(format!(
-            "no transaction that is open in {topic}-{partition} begins at offset {offset}\n\
-             `highwater txn producers --topic {topic} --partition {partition}` shows what is there."
+            "no open transaction in {topic}-{partition} starts at offset {offset}\n\
+             `highwater txn producers --topic {topic} --partition {partition}` lists the open \
+             transactions."
         )));
     };
     Ok(marker(active.producer, active.coordinator_epoch))

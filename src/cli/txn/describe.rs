@@ -8,13 +8,13 @@ use clap::Args;
 use super::since;
 use crate::cli::CommandError;
 use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::datetime::format_timestamp;
 use crate::cli::output::human::spoken;
 use crate::cli::output::table::printable;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::TransactionDescription;
 use crate::types::Timestamp;
 
-/// Which transactional ids.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
     /// Transactional ids
@@ -42,8 +42,8 @@ fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write)
     let id = printable(id);
     writeln!(out, "{id}  {state}  {producer}  timeout {}", spoken(timeout))?;
     let Some(start) = start else { return Ok(()) };
-    let (began, what) = (spoken(since(*start, now)), if is_open(state) { "open" } else { "last" });
-    writeln!(out, "  {what} one begun {began} ago, at {start} ms")?;
+    let (age, what) = (spoken(since(*start, now)), if is_open(state) { "open" } else { "last" });
+    writeln!(out, "  {what} transaction started {age} ago, at {}", format_timestamp(*start))?;
     for topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         let indexes: Vec<String> = topic.iter().map(|(_, index)| index.to_string()).collect();
         writeln!(out, "  {}:{}", topic[0].0, indexes.join(","))?;
@@ -51,7 +51,7 @@ fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write)
     Ok(())
 }
 
-/// States in which consumers of committed records wait for the transaction.
+/// Whether a transaction in this state blocks `read_committed` consumers.
 fn is_open(state: &str) -> bool {
     state == "Ongoing" || state.starts_with("Prepare")
 }
@@ -80,14 +80,18 @@ mod tests {
     #[test]
     fn an_open_transaction_shows_its_age_and_its_partitions() {
         let partitions = [("orders", 0), ("orders", 4), ("returns", 1)];
-        let expected = "shipping  Ongoing  producer 7 epoch 3  timeout 1m0s\n  open one begun 1m4s ago, at 1000 ms\n  orders:0,4\n  returns:1\n";
+        let expected = "shipping  Ongoing  producer 7 epoch 3  timeout 1m0s\n  \
+            open transaction started 1m4s ago, at 1970-01-01T00:00:01.000Z\n  orders:0,4\n  returns:1\n";
         assert_eq!(text("Ongoing", Some(1_000), &partitions), expected);
     }
 
     #[test]
     fn one_that_has_ended_is_not_open() {
         let text = text("CompleteAbort", Some(64_000), &[]);
-        assert!(text.ends_with("  last one begun 1.0s ago, at 64000 ms\n"), "{text}");
+        assert!(
+            text.ends_with("  last transaction started 1.0s ago, at 1970-01-01T00:01:04.000Z\n"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! `highwater txn find-hanging`: what a partition holds open against what coordinators know (KIP-664).
+//! `highwater txn find-hanging`: compares the open transactions of partitions with the state of
+//! their coordinators (KIP-664).
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -18,17 +19,22 @@ use crate::kafka::client::{
 };
 use crate::types::{Offset, PartitionIndex, ProducerId, Timestamp};
 
-/// Where, and from which age on.
 #[derive(Debug, Args)]
 pub struct HangingArguments {
-    /// Only in this topic
+    /// Search only this topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
-    /// Only in this partition of it
+    /// Search only this partition of the topic
     #[arg(long, value_name = "N", value_parser = index, requires = "topic")]
     partition: Option<PartitionIndex>,
-    /// Longest time that a transaction may be open, in minutes: the broker's transaction.max.timeout.ms
-    #[arg(long, value_name = "MINUTES", default_value_t = 15, value_parser = clap::value_parser!(u64).range(..=35_791))]
+    /// Report only transactions idle for longer than this; use the broker's
+    /// transaction.max.timeout.ms, in minutes
+    #[arg(
+        long,
+        value_name = "MINUTES",
+        default_value_t = 15,
+        value_parser = clap::value_parser!(u64).range(..=35_791)
+    )]
     max_transaction_timeout: u64,
     #[command(flatten)]
     address: BrokerAddress,
@@ -88,7 +94,7 @@ async fn open_for_longer(
     for (topic, partition) in partitions(client, arguments).await? {
         let producers = match client.describe_producers(&topic, partition).await {
             Ok(producers) => producers,
-            // Another broker leads it, or it was deleted meanwhile.
+            // Another broker leads the partition, or it was deleted in the meantime.
             Err(error) if arguments.topic.is_none() && is_elsewhere(&error) => continue,
             Err(error) => return Err(failed(&error)),
         };
@@ -126,7 +132,7 @@ async fn partitions(
     Ok(partitions.collect())
 }
 
-/// What coordinators know of the producers of `open`.
+/// The coordinators' state for the producers in `open`.
 async fn known_transactions(
     client: &mut Client,
     open: &[Open],
@@ -151,7 +157,8 @@ async fn known_transactions(
     Ok(known)
 }
 
-/// A transaction that a coordinator knows with this partition will be ended by it, at the latest by its time-out.
+/// A transaction hangs unless its coordinator lists this partition. If it does, it completes the
+/// transaction at the latest when it times out.
 fn hangs(open: &Open, known: &HashMap<ProducerId, TransactionDescription>) -> bool {
     let Some(described) = known.get(&open.active.producer.id) else { return true };
     let is_this = |(topic, index): &(String, PartitionIndex)| {
@@ -194,6 +201,6 @@ mod tests {
         let known = HashMap::from([(ProducerId::new(7), described)]);
         assert!(!hangs(&open(7, 1), &known));
         assert!(hangs(&open(7, 0), &known), "the coordinator does not know this partition");
-        assert!(hangs(&open(8, 1), &known), "nobody knows this producer");
+        assert!(hangs(&open(8, 1), &known), "no coordinator knows this producer");
     }
 }

@@ -12,7 +12,7 @@ use crate::cli::output::table::Table;
 use crate::kafka::client::TransactionFilter;
 use crate::types::ProducerId;
 
-/// Kafka's names of states, and how they are written here.
+/// The command-line spelling and the Kafka name of each transaction state.
 const STATES: [(&str, &str); 8] = [
     ("empty", "Empty"),
     ("ongoing", "Ongoing"),
@@ -24,30 +24,30 @@ const STATES: [(&str, &str); 8] = [
     ("dead", "Dead"),
 ];
 
-/// Those that are open or on their way to an end.
+/// The states of a transaction that is not complete.
 const OPEN: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
-/// Which transactions.
 #[derive(Debug, Args)]
 pub struct ListArguments {
-    /// Only those in one of these states: empty, ongoing, prepare-commit, prepare-abort, complete-commit, complete-abort,
-    /// prepare-epoch-fence, dead
+    /// Show only transactions in these states: empty, ongoing, prepare-commit, prepare-abort,
+    /// complete-commit, complete-abort, prepare-epoch-fence, dead
     #[arg(long, value_name = "STATE,...", value_delimiter = ',', value_parser = state)]
     state: Vec<String>,
-    /// Only those of one of these producer ids
+    /// Show only transactions with these producer ids
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     producer_id: Vec<i64>,
-    /// Only those that have been open for longer, such as PT1M; with --state also those in that state that never were open
+    /// Show only transactions open for longer than this, such as 1m or PT1M; with --state, ids in
+    /// that state that never had a transaction match too
     #[arg(long, value_name = "DURATION", value_parser = datetime::parse_duration)]
     longer_than: Option<Duration>,
-    /// Only those whose whole transactional id this regular expression matches
-    #[arg(long, value_name = "EXPRESSION")]
+    /// Show only transactional ids that fully match this regular expression
+    #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
     #[command(flatten)]
     address: BrokerAddress,
 }
 
-/// Kafka's name of a state, from either spelling.
+/// Parses either spelling of a state into its Kafka name.
 fn state(text: &str) -> Result<String, String> {
     let plain = |name: &str| name.replace('-', "").to_lowercase();
     let known = STATES.iter().find(|(ours, _)| plain(ours) == plain(text));
@@ -63,7 +63,8 @@ pub(super) async fn list(
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-    // A broker counts a transactional id without a transaction as one that was begun in 1970.
+    // The broker treats a transactional id without a transaction as having started one at the Unix
+    // epoch.
     let states = match arguments.longer_than {
         Some(_) if arguments.state.is_empty() => OPEN.map(str::to_owned).into(),
         _ => arguments.state,

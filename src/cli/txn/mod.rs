@@ -1,4 +1,4 @@
-//! `highwater txn`: list, describe, producers, find-hanging, abort; what Kafka's `kafka-transactions.sh` does.
+//! `highwater txn`: inspects and aborts transactions, like Kafka's `kafka-transactions.sh`.
 
 mod abort;
 mod describe;
@@ -15,40 +15,41 @@ use super::CommandError;
 use super::connect;
 use crate::types::{PartitionIndex, Timestamp};
 
-/// What to do with transactions.
 #[derive(Debug, Subcommand)]
 pub enum TransactionCommand {
-    /// List the transactional ids with their producers and where their transactions stand
+    /// List transactional ids with their producer ids and states
     #[command(after_help = "\
 Examples:
   highwater txn list
-  # those that are open or on their way to an end
+  # transactions that are open or committing
   highwater txn list --state ongoing,prepare-commit
-  # those that have been open for more than a minute
+  # transactions that have been open for more than a minute
   highwater txn list --longer-than PT1M
-  # those whose whole name the expression matches
+  # transactional ids that match a regular expression
   highwater txn list --pattern 'shipping-.*'")]
     List(list::ListArguments),
-    /// Show the transactions of some transactional ids: producer, time, partitions
+    /// Show the producer, start time and partitions of transactions
     #[command(after_help = "Example:\n  highwater txn describe shipping-1 shipping-2")]
     Describe(describe::DescribeArguments),
-    /// Show the producers that a partition knows, and where their open transactions begin
+    /// Show the active producers of a partition and the start offsets of their open transactions
     #[command(after_help = "Example:\n  highwater txn producers --topic orders --partition 0")]
     Producers(producers::ProducersArguments),
-    /// Find transactions that are open in a partition while no coordinator will ever end them
+    /// Find transactions that are open in a partition but unknown to their coordinator
     #[command(after_help = "\
-Consumers that read committed records wait for such a transaction for ever. The exit code is 0 whether some are found or none.
+A hanging transaction blocks read_committed consumers indefinitely. \
+The exit code is 0 whether or not any are found.
 
 Examples:
   # in every partition that the broker leads
   highwater txn find-hanging
   highwater txn find-hanging --topic orders --partition 0
-  # where producers may take an hour
+  # if transactions may stay open for an hour
   highwater txn find-hanging --max-transaction-timeout 60")]
     FindHanging(hanging::HangingArguments),
-    /// End a transaction in one partition, whatever its coordinator knows: for those that hang
+    /// Abort a hanging transaction in one partition, bypassing its coordinator
     #[command(after_help = "\
-For a transaction that its coordinator still knows this is the wrong way: its producer goes on and believes it to be whole.
+Do not use this for a transaction that its coordinator still knows: the producer would continue \
+and assume that the transaction is intact.
 
 Examples:
   highwater txn abort --topic orders --partition 0 --start-offset 4711
@@ -57,20 +58,20 @@ Examples:
     Abort(abort::AbortArguments),
 }
 
-/// One partition.
+/// The options that select one partition.
 #[derive(Debug, Args)]
 pub struct OnePartition {
-    /// Name of the topic
+    /// Topic name
     #[arg(long, value_name = "TOPIC")]
     topic: String,
-    /// Its partition
+    /// Partition number
     #[arg(long, value_name = "N", value_parser = index)]
     partition: PartitionIndex,
 }
 
 fn index(text: &str) -> Result<PartitionIndex, String> {
     let number = text.parse().ok().filter(|number| *number >= 0);
-    number.map(PartitionIndex::new).ok_or_else(|| "expected a number of a partition".to_owned())
+    number.map(PartitionIndex::new).ok_or_else(|| "expected a partition number".to_owned())
 }
 
 pub(super) fn run(command: TransactionCommand, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -85,7 +86,7 @@ pub(super) fn run(command: TransactionCommand, out: &mut dyn Write) -> Result<()
     })
 }
 
-/// Time from `then` to `now`; none where a clock that runs ahead has written `then`.
+/// The time from `then` to `now`; zero if `then` is in the future.
 fn since(then: Timestamp, now: Timestamp) -> Duration {
     let millis = now.get().saturating_sub(then.get());
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))

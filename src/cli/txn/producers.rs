@@ -12,7 +12,6 @@ use crate::cli::output::table::Table;
 use crate::env::{Clock, SystemClock};
 use crate::types::Timestamp;
 
-/// Of which partition.
 #[derive(Debug, Args)]
 pub struct ProducersArguments {
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Topics: describe, create, delete.
+//! Metadata, CreateTopics and DeleteTopics requests.
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -18,89 +18,89 @@ use crate::types::Uuid;
 const METADATA_VERSION: i16 = 12;
 const CREATE_TOPICS_VERSION: i16 = 7;
 const DELETE_TOPICS_VERSION: i16 = 6;
-/// First version whose topics are structs with a name or an id.
+/// The first DeleteTopics version that identifies a topic by name or id in a struct.
 const DELETE_BY_STATE_FROM: i16 = 6;
 
-/// How long a broker may take for a change.
+/// The timeout that the broker is given to create or delete a topic.
 const CHANGE_TIMEOUT_MS: i32 = 30_000;
 
 /// Which topics to describe.
 #[derive(Clone, Copy, Debug)]
 pub enum Topics<'a> {
-    /// All that there are.
+    /// All topics.
     All,
-    /// None: brokers only.
+    /// No topics, only the brokers.
     None,
-    /// These.
+    /// The topics with these names.
     Named(&'a [&'a str]),
 }
 
-/// A cluster as one broker tells it.
+/// The cluster metadata reported by one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDescription {
-    /// Its id, if it has one.
+    /// The cluster id, if the broker reports one.
     pub cluster_id: Option<String>,
-    /// Node that takes changes, −1 if unknown.
+    /// The node id of the controller, or -1 if unknown.
     pub controller: i32,
-    /// Its brokers.
+    /// The brokers of the cluster.
     pub brokers: Vec<BrokerAddress>,
-    /// The topics asked for.
+    /// The requested topics.
     pub topics: Vec<TopicDescription>,
 }
 
-/// Where a broker is reached.
+/// The advertised endpoint of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerAddress {
-    /// Its node id.
+    /// The node id.
     pub id: i32,
-    /// Advertised host.
+    /// The advertised host.
     pub host: String,
-    /// Advertised port.
+    /// The advertised port.
     pub port: i32,
-    /// Where it stands, if told.
+    /// The rack, if configured.
     pub rack: Option<String>,
 }
 
-/// One topic.
+/// The metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Its id, zero from brokers that do not tell.
+    /// The topic id; zero if the broker does not report topic ids.
     pub id: Uuid,
-    /// True for topics of the broker's own.
+    /// Whether this is an internal topic.
     pub internal: bool,
-    /// Its partitions, by index.
+    /// The partitions, sorted by index.
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// One partition.
+/// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Which.
+    /// The partition index.
     pub index: i32,
-    /// Node that leads it, −1 for none.
+    /// The node id of the leader, or -1 if there is none.
     pub leader: i32,
-    /// Generation of that leadership.
+    /// The leader epoch.
     pub leader_epoch: i32,
-    /// Nodes that hold it.
+    /// The node ids of the replicas.
     pub replicas: Vec<i32>,
-    /// Those that are in sync.
+    /// The node ids of the in-sync replicas.
     pub isr: Vec<i32>,
 }
 
 /// A topic to be created.
 #[derive(Clone, Debug)]
 pub struct NewTopic<'a> {
-    /// Its name.
+    /// The topic name.
     pub name: &'a str,
     /// `None` for the broker's default.
     pub partitions: Option<i32>,
     /// `None` for the broker's default.
     pub replication_factor: Option<i16>,
-    /// Keys and values that differ from the defaults.
+    /// Topic configs that override the defaults.
     pub configs: &'a [(String, String)],
-    /// Only check whether it could be created.
+    /// Whether to validate the request without creating the topic.
     pub validate_only: bool,
 }
 
@@ -112,7 +112,8 @@ pub(super) enum AutoCreate {
 }
 
 impl Client {
-    /// Describes the cluster and the topics asked for, without creating any. A topic that does not exist is an error.
+    /// Describes the cluster and the requested topics, without creating any. A topic that does not
+    /// exist is an error.
     pub async fn describe(
         &mut self,
         topics: Topics<'_>,
@@ -138,7 +139,8 @@ impl Client {
         describe(answer)
     }
 
-    /// Creates a topic and waits, for a bounded time, until this broker knows leaders for its partitions.
+    /// Creates a topic and waits, for a bounded time, until this broker knows a leader for each of
+    /// its partitions.
     pub async fn create_topic(&mut self, topic: &NewTopic<'_>) -> Result<(), ClientError> {
         self.ask_for_topic(topic).await?;
         if topic.validate_only {
@@ -155,7 +157,7 @@ impl Client {
                 let mut partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
                 Ok(partitions.all(|partition| partition.leader >= 0))
             }
-            // A refusal tells of the metadata that this broker has so far.
+            // This broker's metadata does not include the topic yet.
             Err(ClientError::Broker { .. }) => Ok(false),
             Err(error) => Err(error),
         }
@@ -178,7 +180,7 @@ impl Client {
             .with_validate_only(topic.validate_only);
         let answer = self.link.call(&request, CREATE_TOPICS_VERSION).await?;
         let Some(result) = answer.topics.first() else {
-            return Err(self.link.malformed("the answer names no topic"));
+            return Err(self.link.malformed("the response contains no topic"));
         };
         let message = result.error_message.as_ref().map(|text| text.as_str());
         ClientError::check(result.error_code, message, || format!("topic {}", topic.name))
@@ -195,7 +197,7 @@ impl Client {
         }
         let answer = self.link.call(&request, version).await?;
         let Some(result) = answer.responses.first() else {
-            return Err(self.link.malformed("the answer names no topic"));
+            return Err(self.link.malformed("the response contains no topic"));
         };
         let message = result.error_message.as_ref().map(|text| text.as_str());
         ClientError::check(result.error_code, message, || format!("topic {name}"))

@@ -1,17 +1,18 @@
-//! The assignment of a classic consumer (Kafka's `ConsumerProtocolAssignment`).
+//! Parses the assignment of a classic consumer (Kafka's `ConsumerProtocolAssignment`).
 //!
-//! An `i16` version, an array of topics with an `i16` name length and an array of `i32` partitions, then user data. The bytes come
-//! from whatever member led the group: nothing in them is believed without a check.
+//! The format is an `i16` version, an array of topics, each with a name and an array of `i32`
+//! partitions, and then user data. The bytes come from the group leader and are not trusted.
 
 use crate::types::PartitionIndex;
 use crate::types::wire::{Malformed, Reader};
 
-/// Bytes of the shortest topic: an empty name and no partitions.
+/// The size of the smallest topic entry: an empty name and no partitions.
 const TOPIC_LEN_MIN: usize = 6;
-/// Bytes of a partition.
+/// The size of a partition index.
 const PARTITION_LEN: usize = 4;
 
-/// The partitions assigned, sorted. No bytes at all are an empty assignment: a member that has not been assigned anything yet.
+/// The assigned partitions, sorted. Empty input is the empty assignment of a member that has not
+/// been assigned anything yet.
 pub(super) fn assigned_partitions(
     bytes: &[u8],
 ) -> Result<Vec<(String, PartitionIndex)>, Malformed> {
@@ -20,7 +21,7 @@ pub(super) fn assigned_partitions(
         return Ok(partitions);
     }
     let mut reader = Reader::new(bytes, false);
-    // Later versions add fields at the end only, so that whoever knows fewer of them reads what it knows.
+    // Newer versions only append fields, so the version can be ignored.
     reader.int16()?;
     for _ in 0..reader.elements(TOPIC_LEN_MIN)? {
         let topic = reader.text()?;
@@ -36,7 +37,8 @@ pub(super) fn assigned_partitions(
 mod tests {
     use super::*;
 
-    /// As Kafka 4.4's `ConsumerProtocol.serializeAssignment` writes `t-0, t-2, u-1`: version 3, null user data.
+    /// The output of Kafka 4.4's `ConsumerProtocol.serializeAssignment` for `t-0, t-2, u-1`:
+    /// version 3, null user data.
     const KAFKA: &[u8] = b"\0\x03\0\0\0\x02\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x02\0\x01u\0\0\0\x01\0\0\0\x01\xff\xff\xff\xff";
 
     fn partition(topic: &str, index: i32) -> (String, PartitionIndex) {

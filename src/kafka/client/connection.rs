@@ -1,4 +1,4 @@
-//! Requests and responses of one connection.
+//! One connection to a broker: version negotiation, request framing and response matching.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -16,24 +16,25 @@ use crate::env::{Clock, Elapsed, SystemClock};
 use crate::kafka::ErrorCode;
 use crate::types::wire::Reader;
 
-/// How long to wait for an answer unless told otherwise.
+/// The default timeout for a response.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Longest answer taken, so that a stray peer cannot make the client reserve what four bytes of text happen to say.
+/// The largest accepted response. A peer that is not a Kafka broker can send arbitrary bytes as the
+/// length prefix.
 const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Where to connect and as whom.
+/// The options of a new connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Connect<'a> {
-    /// `host:port`, or several separated by commas, of which the first that responds is used.
+    /// `host:port`, or a comma-separated list, of which the first that responds is used.
     pub address: &'a str,
-    /// What the broker's logs and quotas see.
+    /// The client id that appears in the broker's logs and quotas.
     pub client_id: &'a str,
-    /// For the connection and for each answer.
+    /// The timeout for connecting and for each response.
     pub timeout: Duration,
 }
 
-/// A connection that knows which versions the other side serves.
+/// A connection with the API versions that the broker supports.
 #[derive(Debug)]
 pub(super) struct Link {
     address: String,
@@ -41,7 +42,7 @@ pub(super) struct Link {
     timeout: Duration,
     stream: TcpStream,
     next_correlation_id: i32,
-    /// Served versions by API key.
+    /// The supported version range of each API key.
     versions: HashMap<i16, (i16, i16)>,
 }
 
@@ -85,7 +86,8 @@ impl Link {
         Ok(link)
     }
 
-    /// Sends `request` in the highest version that both sides know, but at most `version_max`, and waits for the answer.
+    /// Sends `request` in the highest version that both sides support, up to `version_max`, and
+    /// waits for the response.
     pub(super) async fn call<R: Request>(
         &mut self,
         request: &R,
@@ -94,7 +96,8 @@ impl Link {
         self.call_within(request, version_max, Duration::ZERO).await
     }
 
-    /// As [`Link::call`], for a request that the broker itself may hold back for `held`.
+    /// Like [`Connection::call`], for a request whose response the broker may delay by up to
+    /// `broker_wait`.
     pub(super) async fn call_within<R: Request>(
         &mut self,
         request: &R,
@@ -105,7 +108,7 @@ impl Link {
         self.exchange(R::KEY, version, request, held).await
     }
 
-    /// Sends `request` in the highest version that both sides know; no answer comes.
+    /// Sends a request that has no response, in the highest version that both sides support.
     pub(super) async fn send<R: Request>(
         &mut self,
         request: &R,
@@ -116,7 +119,7 @@ impl Link {
         self.write(&frame).await
     }
 
-    /// The version that a request would be sent in.
+    /// The version in which a request would be sent.
     pub(super) fn version_of<R: Request>(&self, version_max: i16) -> Result<i16, ClientError> {
         let unsupported = || {
             let api = ApiKey::try_from(R::KEY).map_or("an API", name_of);
@@ -127,12 +130,13 @@ impl Link {
         (version >= first.max(R::VERSIONS.min)).then_some(version).ok_or_else(unsupported)
     }
 
-    /// An error about an answer that cannot be right.
+    /// Builds the error for an invalid response.
     pub(super) fn malformed(&self, what: impl Into<String>) -> ClientError {
         ClientError::Malformed { address: self.address.clone(), what: what.into() }
     }
 
-    /// Asks with version 3; a broker that does not know it answers in version 0 (KIP-511).
+    /// Sends ApiVersions version 3. A broker that does not support it responds in version 0
+    /// (KIP-511).
     async fn ask_versions(&mut self) -> Result<HashMap<i16, (i16, i16)>, ClientError> {
         const VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
@@ -147,7 +151,7 @@ impl Link {
         } else {
             self.decode(body, VERSION)?
         };
-        ClientError::check(answer.error_code, None, || "asking for versions".to_owned())?;
+        ClientError::check(answer.error_code, None, || "ApiVersions request".to_owned())?;
         let entry = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, (api.min_version, api.max_version))
         };
@@ -170,7 +174,7 @@ impl Link {
         A::decode(&mut body, version).map_err(|error| self.malformed(format!("{error:#}")))
     }
 
-    /// A request with length and header.
+    /// Encodes a request with its length prefix and header.
     fn frame<M: Encodable + HeaderVersion>(
         &mut self,
         key: i16,
@@ -192,14 +196,14 @@ impl Link {
         }
         message
             .encode(&mut frame, version)
-            .map_err(|error| self.malformed(format!("a request cannot be encoded: {error:#}")))?;
+            .map_err(|error| self.malformed(format!("cannot encode the request: {error:#}")))?;
         let length = i32::try_from(frame.len() - 4)
-            .map_err(|_| self.malformed("a request of more than 2 GiB"))?;
+            .map_err(|_| self.malformed("the request exceeds 2 GiB"))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok(frame)
     }
 
-    /// Sends a frame; the body of the answer.
+    /// Sends a frame and returns the body of the response.
     async fn roundtrip(
         &mut self,
         frame: &[u8],
@@ -217,7 +221,7 @@ impl Link {
         let mut header = Reader::new(&answer, false);
         let correlation_id = header.int32().map_err(|error| self.malformed(error.to_string()))?;
         if correlation_id != self.next_correlation_id {
-            return Err(self.malformed("the answer belongs to another request"));
+            return Err(self.malformed("the response has an unexpected correlation id"));
         }
         let mut tags = Reader::at(&answer, header.position(), header_version >= 1);
         tags.skip_tags().map_err(|error| self.malformed(error.to_string()))?;
@@ -247,7 +251,7 @@ impl Link {
     }
 }
 
-/// The entries of a `bootstrap.servers` list, which may begin with a listener name and `://`.
+/// Splits a `bootstrap.servers` list. An entry may start with a listener name and `://`.
 fn bootstrap_addresses(list: &str) -> Vec<&str> {
     let entries = list.split([',', ' ']).filter(|entry| !entry.is_empty());
     entries.map(|entry| entry.split_once("://").map_or(entry, |(_, address)| address)).collect()
@@ -261,7 +265,7 @@ async fn read_frame(stream: &mut TcpStream) -> io::Result<Bytes> {
     let length = stream.read_i32().await?;
     let length = usize::try_from(length).ok().filter(|&length| length <= FRAME_BYTES_MAX);
     let Some(length) = length else {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "an answer of impossible length"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response length"));
     };
     let mut frame = BytesMut::new();
     while frame.len() < length {

@@ -1,4 +1,4 @@
-//! Which broker coordinates a group or a transactional id (FindCoordinator, KIP-98, KIP-699).
+//! FindCoordinator requests for groups and transactional ids (KIP-98, KIP-699).
 
 use std::fmt;
 
@@ -9,20 +9,20 @@ use super::{Client, ClientError};
 use crate::kafka::codec;
 
 const FIND_COORDINATOR_VERSION: i16 = 5;
-/// First version that asks for several at once.
+/// The first version that takes a list of keys.
 const SEVERAL_FROM: i16 = 4;
 
-/// What is coordinated.
+/// The key whose coordinator is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coordinated<'a> {
-    /// A group, by its name.
+    /// A group id.
     Group(&'a str),
-    /// The transactions of a transactional id.
+    /// A transactional id.
     Transactions(&'a str),
 }
 
 impl Coordinated<'_> {
-    /// Key type on the wire (Kafka's `CoordinatorType`).
+    /// The key type on the wire (Kafka's `CoordinatorType`).
     fn key_type(self) -> i8 {
         match self {
             Self::Group(_) => 0,
@@ -47,8 +47,8 @@ impl fmt::Display for Coordinated<'_> {
 }
 
 impl Client {
-    /// Makes sure that there is a coordinator, which creates the topic that it keeps its state in where that is not there yet,
-    /// and says where it is: its node id and address.
+    /// Returns the node id and address of the coordinator. The request makes the broker create the
+    /// coordinator's internal topic if it does not exist yet.
     pub async fn coordinator(&mut self, of: Coordinated<'_>) -> Result<(i32, String), ClientError> {
         let mut patience = Patience::default();
         loop {
@@ -78,7 +78,7 @@ impl Client {
             return Ok((answer.node_id.0, address(&answer.host, answer.port)));
         }
         let Some(found) = answer.coordinators.first() else {
-            return Err(self.link.malformed("the answer names no coordinator"));
+            return Err(self.link.malformed("the response contains no coordinator"));
         };
         ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
         Ok((found.node_id.0, address(&found.host, found.port)))

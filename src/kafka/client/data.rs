@@ -1,4 +1,4 @@
-//! Records: produce, fetch, offsets.
+//! Produce, Fetch and ListOffsets requests.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,74 +17,74 @@ use super::{Client, ClientError};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const PRODUCE_VERSION: i16 = 12;
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 8;
 
-/// How long the broker may take to make records durable.
+/// The timeout that the broker is given to make records durable.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a produce call waits for.
+/// The acknowledgement that a produce request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// Nothing; there is no answer.
+    /// `acks=0`: the broker sends no response.
     None,
-    /// The append.
+    /// `acks=1`: the records are appended.
     Leader,
-    /// The append and what the broker's durability asks for.
+    /// `acks=all`: the records are appended and as durable as the durability mode requires.
     All,
 }
 
-/// Where to produce.
+/// The destination of a produce request.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceTo<'a> {
-    /// Topic.
+    /// The topic name.
     pub topic: &'a str,
-    /// Partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// What to wait for.
+    /// The acknowledgement to wait for.
     pub acks: Acks,
 }
 
-/// What to fetch.
+/// The parameters of a fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchFrom<'a> {
-    /// Topic.
+    /// The topic name.
     pub topic: &'a str,
-    /// Partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// First offset wanted.
+    /// The fetch offset.
     pub offset: Offset,
-    /// How long the broker waits for the first byte.
+    /// How long the broker may wait for records (`max_wait_ms`).
     pub wait: Duration,
-    /// Most bytes; a first batch that is larger comes whole.
+    /// The size limit of the response. A larger first batch is still returned in full.
     pub bytes_max: i32,
-    /// Which records are visible.
+    /// The isolation level.
     pub isolation: Isolation,
 }
 
-/// What a fetch returned.
+/// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
-    /// Whole batches, possibly a cut one at the end. The first may begin before the offset asked for.
+    /// Record batches; the last may be incomplete. The first may start before the fetch offset.
     pub records: Bytes,
-    /// End of what consumers may see.
+    /// The high watermark of the partition.
     pub high_watermark: Offset,
-    /// First offset there is.
+    /// The log start offset of the partition.
     pub log_start: Offset,
 }
 
-/// Producer and first offset of the aborted transactions in a fetch response.
+/// The producer id and first offset of each aborted transaction in a fetch response.
 type Aborted = Vec<(ProducerId, Offset)>;
 
-/// A point in a partition.
+/// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetAt {
-    /// The first offset there is.
+    /// The log start offset.
     Earliest,
-    /// The end.
+    /// The end offset: the high watermark, or the last stable offset for `read_committed`.
     Latest,
     /// The first record at or after this time.
     Time(Timestamp),
@@ -92,18 +92,18 @@ pub enum OffsetAt {
     LargestTimestamp,
 }
 
-/// An offset found.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// −1 if there is no such record.
+    /// The offset, or -1 if no record matches.
     pub offset: Offset,
-    /// Of the record; −1 where the question was not about one.
+    /// The timestamp of the record; -1 for the earliest and latest offsets.
     pub timestamp: Timestamp,
-    /// Epoch that the record was written in, −1 if unknown.
+    /// The leader epoch of the offset, or -1 if unknown.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A partition and the offset found in it.
+/// A partition and the result of its offset lookup.
 pub type ListedPartition = (PartitionIndex, Result<ListedOffset, ClientError>);
 
 impl Acks {
@@ -128,7 +128,7 @@ impl OffsetAt {
 }
 
 impl Client {
-    /// Appends one batch. The offset of its first record; −1 with [`Acks::None`].
+    /// Appends one batch and returns its base offset, or -1 with [`Acks::None`].
     pub async fn produce(
         &mut self,
         to: ProduceTo<'_>,
@@ -152,7 +152,7 @@ impl Client {
         results.pop().expect("there is a result for each batch")
     }
 
-    /// Appends one batch to each of some partitions; the results are in the same order.
+    /// Appends one batch to each of several partitions. The results are in the order of `batches`.
     pub(crate) async fn produce_all(
         &mut self,
         topic: &str,
@@ -200,7 +200,8 @@ impl Client {
         let results: HashMap<i32, _> = results.map(|result| (result.index, result)).collect();
         let outcome = |(partition, _): &(PartitionIndex, Bytes)| {
             let result = results.get(&partition.get());
-            let result = result.ok_or_else(|| self.link.malformed("a partition has no result"))?;
+            let result = result
+                .ok_or_else(|| self.link.malformed("the response lacks a requested partition"))?;
             let message = result.error_message.as_ref().map(|text| text.as_str());
             ClientError::check(result.error_code, message, || name(topic, *partition))?;
             Ok(Offset::new(result.base_offset))
@@ -213,7 +214,8 @@ impl Client {
         Ok(self.fetch_with_aborted(from).await?.0)
     }
 
-    /// As [`Client::fetch`], with what a `read_committed` consumer must skip.
+    /// Like [`Client::fetch`], and also returns the aborted transactions that a `read_committed`
+    /// consumer must skip.
     pub(crate) async fn fetch_with_aborted(
         &mut self,
         from: FetchFrom<'_>,
@@ -247,7 +249,7 @@ impl Client {
         ClientError::check(answer.error_code, None, what)?;
         let result = answer.responses.first().and_then(|topic| topic.partitions.first());
         let Some(result) = result else {
-            return Err(self.link.malformed("the answer names no partition"));
+            return Err(self.link.malformed("the response contains no partition"));
         };
         ClientError::check(result.error_code, None, what)?;
         let aborted = result.aborted_transactions.iter().flatten();
@@ -261,7 +263,7 @@ impl Client {
         Ok((fetched, aborted.collect()))
     }
 
-    /// Finds an offset in a partition.
+    /// Looks up an offset in a partition.
     pub async fn list_offset(
         &mut self,
         topic: &str,
@@ -271,7 +273,7 @@ impl Client {
         self.list_visible_offset(topic, partition, at, Isolation::ReadUncommitted).await
     }
 
-    /// As [`Client::list_offset`], among the records that are visible with `isolation`.
+    /// Like [`Client::list_offset`], at the given isolation level.
     pub(crate) async fn list_visible_offset(
         &mut self,
         topic: &str,
@@ -298,11 +300,11 @@ impl Client {
         let listed = self.list_offsets_request(topic, &[partition], at, isolation).await?;
         match listed.into_iter().next() {
             Some((_, result)) => result,
-            None => Err(self.link.malformed("the answer names no partition")),
+            None => Err(self.link.malformed("the response contains no partition")),
         }
     }
 
-    /// Finds an offset in each of some partitions of a topic.
+    /// Looks up an offset in each of several partitions of a topic.
     pub async fn list_offsets(
         &mut self,
         topic: &str,

@@ -1,71 +1,71 @@
-//! What can go wrong for a client, in words for people.
+//! The errors of the client.
 
 use std::io;
 use std::time::Duration;
 
 use crate::kafka::ErrorCode;
 
-/// Why a call of the client failed.
+/// Why a client call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No connection could be made.
+    /// The connection could not be established.
     #[error("cannot connect to {address}: {source}")]
     Connect {
-        /// As given.
+        /// The broker address.
         address: String,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The connection broke.
-    #[error("the connection to {address} broke: {source}")]
+    /// An I/O error occurred on the connection.
+    #[error("the connection to {address} failed: {source}")]
     Io {
-        /// As given.
+        /// The broker address.
         address: String,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The broker closed the connection, which is how it answers requests that it cannot read.
+    /// The broker closed the connection, as it does when it cannot parse a request.
     #[error("{address} closed the connection")]
     Closed {
-        /// As given.
+        /// The broker address.
         address: String,
     },
-    /// No answer in time.
-    #[error("no answer from {address} within {} s", .after.as_secs_f32())]
+    /// The broker did not respond in time.
+    #[error("no response from {address} within {} s", .after.as_secs_f32())]
     Timeout {
-        /// As given.
+        /// The broker address.
         address: String,
-        /// How long it was waited for.
+        /// The timeout that elapsed.
         after: Duration,
     },
-    /// What came back is no answer to what was asked.
-    #[error("{address} does not speak Kafka's protocol as expected: {what}")]
+    /// The response is not valid for the request.
+    #[error("Kafka protocol error from {address}: {what}")]
     Malformed {
-        /// As given.
+        /// The broker address.
         address: String,
-        /// What is wrong.
+        /// A description of the protocol violation.
         what: String,
     },
-    /// The broker does not serve what is needed.
-    #[error("the broker does not serve {api} in a version known here")]
+    /// The broker does not support a required API version.
+    #[error("the broker does not support a compatible version of {api}")]
     Unsupported {
-        /// The API.
+        /// The name of the API.
         api: &'static str,
     },
-    /// The broker refused.
+    /// The broker responded with an error code.
     #[error("{what}: {}", .message.as_deref().unwrap_or(.code.text()))]
     Broker {
-        /// What was refused, such as `topic orders`.
+        /// The subject of the request, such as `topic orders`.
         what: String,
-        /// Its error.
+        /// The error code.
         code: ErrorCode,
-        /// Its words, where the response has room for some.
+        /// The broker's error message, if the response has one.
         message: Option<String>,
     },
 }
 
 impl ClientError {
-    /// The broker's error code, if it was the broker that refused.
+    /// The error code, if the broker responded with one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Broker { code, .. } => Some(*code),
@@ -73,7 +73,7 @@ impl ClientError {
         }
     }
 
-    /// True if the broker is down, restarting or recovering, so that a later call may succeed.
+    /// Whether the broker is down, restarting or recovering, so that a later call may succeed.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Connect { .. } | Self::Io { .. } | Self::Closed { .. } | Self::Timeout { .. } => {
@@ -86,13 +86,13 @@ impl ClientError {
         }
     }
 
-    /// `Ok` for the code 0, else an error about `what`.
+    /// Returns `Ok` for error code 0, and otherwise an error about `what`.
     pub(super) fn check(
         number: i16,
         message: Option<&str>,
         what: impl FnOnce() -> String,
     ) -> Result<(), Self> {
-        // A code newer than this list is still an error, and its number the best that can be said.
+        // An unknown code is still an error; report its number.
         let code = ErrorCode::from_number(number);
         match code {
             Some(ErrorCode::None) => Ok(()),

@@ -1,4 +1,4 @@
-//! Committed offsets of a group: read, set, delete.
+//! OffsetFetch, OffsetCommit and OffsetDelete requests.
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -15,45 +15,45 @@ use super::{Client, ClientError};
 use crate::kafka::ErrorCode;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex};
 
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const OFFSET_FETCH_VERSION: i16 = 9;
-/// First version that asks for groups by the list, which is the only form used here.
+/// The first version that takes a list of groups, which is the only form used here.
 const OFFSET_FETCH_VERSION_MIN: i16 = 8;
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const OFFSET_COMMIT_VERSION: i16 = 9;
-/// First version with leader epochs.
+/// The first OffsetCommit version with leader epochs.
 const LEADER_EPOCH_FROM: i16 = 6;
 const OFFSET_DELETE_VERSION: i16 = 0;
 
-/// Generation of whoever commits without being a member.
+/// The generation id of a commit from outside the group.
 const NO_GENERATION: i32 = -1;
 
 /// A partition and the offset that a group has committed for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Topic.
+    /// The topic name.
     pub topic: String,
-    /// Partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// The next offset to read.
+    /// The next offset to consume.
     pub offset: Offset,
-    /// Epoch of the record before it, −1 if the consumer did not say.
+    /// The leader epoch of the last consumed record, or -1 if the consumer did not provide it.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// What became of a partition that a call was about.
+/// The result of a request for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOutcome {
-    /// Topic.
+    /// The topic name.
     pub topic: String,
-    /// Partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// Why it was refused.
+    /// The error code, or `None` on success.
     pub refused: Option<ErrorCode>,
 }
 
 impl Client {
-    /// Everything that a group has committed, by topic and partition.
+    /// All committed offsets of a group, sorted by topic and partition.
     pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
         let version = self.link.version_of::<OffsetFetchRequest>(OFFSET_FETCH_VERSION)?;
         if version < OFFSET_FETCH_VERSION_MIN {
@@ -67,7 +67,7 @@ impl Client {
         let request = OffsetFetchRequest::default().with_groups(vec![asked]);
         let answer = self.link.call(&request, version).await?;
         let Some(result) = answer.groups.first() else {
-            return Err(self.link.malformed("the answer names no group"));
+            return Err(self.link.malformed("the response contains no group"));
         };
         ClientError::check(result.error_code, None, || what(group))?;
         let mut committed = Vec::new();
@@ -88,7 +88,7 @@ impl Client {
         Ok(committed)
     }
 
-    /// Sets offsets of a group from outside; refused for each partition while the group has members.
+    /// Commits offsets from outside the group. Every partition fails while the group has members.
     pub async fn commit(
         &mut self,
         group: &str,
@@ -123,7 +123,7 @@ impl Client {
         Ok(outcomes(results))
     }
 
-    /// Deletes committed offsets; refused for topics that a member subscribes to.
+    /// Deletes committed offsets. A partition fails if a member subscribes to its topic.
     pub async fn delete_offsets(
         &mut self,
         group: &str,
@@ -152,7 +152,7 @@ impl Client {
     }
 }
 
-/// Runs of entries of the same topic.
+/// Groups consecutive entries of the same topic.
 fn by_topic<'a, T>(
     entries: &'a [T],
     topic: impl Fn(&T) -> &String + Copy + 'a,
@@ -162,7 +162,7 @@ fn by_topic<'a, T>(
         .map(move |run| (topic(&run[0]).as_str(), run))
 }
 
-/// In order of topics and partitions, whatever the order of the answer.
+/// Sorts the results by topic and partition, whatever their order in the response.
 fn outcomes(results: impl Iterator<Item = (String, i32, i16)>) -> Vec<PartitionOutcome> {
     let mut outcomes: Vec<PartitionOutcome> = results.map(outcome).collect();
     outcomes.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -170,7 +170,7 @@ fn outcomes(results: impl Iterator<Item = (String, i32, i16)>) -> Vec<PartitionO
 }
 
 fn outcome((topic, partition, code): (String, i32, i16)) -> PartitionOutcome {
-    // A code newer than this list is still a refusal.
+    // An unknown code is still an error.
     let code = ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError);
     let refused = Some(code).filter(|code| code.is_error());
     PartitionOutcome { topic, partition: PartitionIndex::new(partition), refused }

@@ -1,7 +1,7 @@
-//! Groups as an administrator sees them: list, describe, delete.
+//! Admin requests that list, describe and delete groups.
 //!
-//! All calls go to the broker that the client is connected to. In a cluster of several it must be the group's coordinator; else
-//! it answers NOT_COORDINATOR, and [`Client::coordinator`] says which one is.
+//! All requests go to the connected broker. In a cluster it must be the group's coordinator;
+//! otherwise it responds with NOT_COORDINATOR, and [`Client::coordinator`] finds the right broker.
 
 use kafka_protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup as DescribedConsumerGroup, Member,
@@ -19,31 +19,32 @@ use crate::kafka::{ErrorCode, codec};
 use crate::types::PartitionIndex;
 
 const LIST_GROUPS_VERSION: i16 = 5;
-/// First version that knows types of groups.
+/// The first ListGroups version with group types.
 const TYPES_FROM: i16 = 5;
 const DESCRIBE_GROUPS_VERSION: i16 = 6;
 const CONSUMER_GROUP_DESCRIBE_VERSION: i16 = 1;
 const DELETE_GROUPS_VERSION: i16 = 2;
 
-/// Kafka's name of the state of a group that does not exist.
+/// The state that Kafka reports for a group that does not exist.
 const DEAD: &str = "Dead";
-/// `protocol_type` of consumers; anything else that joins groups (Connect) has assignments of its own form.
+/// The `protocol_type` of consumers. Other group members, such as Connect workers, have their own
+/// assignment format.
 const CONSUMER_PROTOCOL: &str = "consumer";
 
-/// A group in a list.
+/// An entry of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
-    /// Its name.
+    /// The group id.
     pub group: String,
     /// `consumer` for consumers; empty for a group that only has offsets.
     pub protocol_type: String,
-    /// Such as `Stable`; empty from brokers that do not tell.
+    /// The state, such as `Stable`; empty if the broker does not report it.
     pub state: String,
-    /// Such as `Classic` or `Consumer`; empty from brokers that do not tell.
+    /// The type, such as `Classic` or `Consumer`; empty if the broker does not report it.
     pub group_type: String,
 }
 
-/// Which protocol a group speaks.
+/// The rebalance protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupType {
     /// JoinGroup and SyncGroup.
@@ -55,41 +56,41 @@ pub enum GroupType {
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its name.
+    /// The group id.
     pub group: String,
-    /// Its protocol.
+    /// The rebalance protocol.
     pub group_type: GroupType,
-    /// Such as `Stable`.
+    /// The state, such as `Stable`.
     pub state: String,
-    /// Name of the assignor in use; empty without members.
+    /// The name of the assignor in use; empty if the group has no members.
     pub assignor: String,
-    /// Epoch of the group and of its assignment; only groups of the new protocol tell.
+    /// The group epoch and the assignment epoch; `None` for a classic group.
     pub epochs: Option<(i32, i32)>,
-    /// Its members.
+    /// The current members.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub id: String,
-    /// `group.instance.id` of a static member.
+    /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// `client.id`.
+    /// The `client.id` of the member.
     pub client_id: String,
-    /// Address as the broker saw it, `/127.0.0.1`.
+    /// The client address as seen by the broker, such as `/127.0.0.1`.
     pub host: String,
-    /// Its epoch; only groups of the new protocol tell.
+    /// The member epoch; `None` in a classic group.
     pub epoch: Option<i32>,
-    /// What it has.
+    /// The current assignment.
     pub assignment: Vec<(String, PartitionIndex)>,
-    /// What it shall have, where that differs; only groups of the new protocol tell.
+    /// The target assignment, if it differs from the current one; `None` in a classic group.
     pub target: Option<Vec<(String, PartitionIndex)>>,
 }
 
 impl Client {
-    /// The groups of this broker in one of `states` and of one of `types`; empty lists stand for all.
+    /// Lists this broker's groups, filtered by `states` and `types`. An empty filter matches all.
     pub async fn list_groups(
         &mut self,
         states: &[String],
@@ -104,7 +105,7 @@ impl Client {
             .with_states_filter(texts(states))
             .with_types_filter(texts(types));
         let answer = self.link.call(&request, version).await?;
-        ClientError::check(answer.error_code, None, || "the list of groups".to_owned())?;
+        ClientError::check(answer.error_code, None, || "listing groups".to_owned())?;
         let mut groups: Vec<ListedGroup> = answer
             .groups
             .iter()
@@ -119,7 +120,7 @@ impl Client {
         Ok(groups)
     }
 
-    /// Describes a group of either protocol; GROUP_ID_NOT_FOUND if there is none.
+    /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
     pub async fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
         let mut patience = Patience::default();
         loop {
@@ -145,7 +146,7 @@ impl Client {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let answer = self.link.call(&request, CONSUMER_GROUP_DESCRIBE_VERSION).await?;
         let Some(described) = answer.groups.first() else {
-            return Err(self.link.malformed("the answer names no group"));
+            return Err(self.link.malformed("the response contains no group"));
         };
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || what(group))?;
@@ -159,30 +160,31 @@ impl Client {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let answer = self.link.call(&request, DESCRIBE_GROUPS_VERSION).await?;
         let Some(described) = answer.groups.first() else {
-            return Err(self.link.malformed("the answer names no group"));
+            return Err(self.link.malformed("the response contains no group"));
         };
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || what(group))?;
         if described.group_state.as_str() == DEAD {
-            // Before version 6 a group that does not exist is no error.
+            // Before version 6, a group that does not exist is reported as `Dead` without an error.
             let code = ErrorCode::GroupIdNotFound;
             return Err(ClientError::Broker { what: what(group), code, message: None });
         }
         of_classic_group(described).map_err(|damage| self.link.malformed(damage))
     }
 
-    /// Deletes a group and its offsets; NON_EMPTY_GROUP while it has members.
+    /// Deletes a group and its offsets. Fails with NON_EMPTY_GROUP while it has members.
     pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let answer = self.link.call(&request, DELETE_GROUPS_VERSION).await?;
         let Some(result) = answer.results.first() else {
-            return Err(self.link.malformed("the answer names no group"));
+            return Err(self.link.malformed("the response contains no group"));
         };
         ClientError::check(result.error_code, None, || what(group))
     }
 }
 
-/// A broker that does not know a group as one of the new protocol, or that protocol at all, may know it as a classic one.
+/// Whether ConsumerGroupDescribe failed because the group, or the broker, uses only the classic
+/// protocol.
 fn may_be_classic(error: &ClientError) -> bool {
     matches!(error, ClientError::Unsupported { .. })
         || matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion))

@@ -1,4 +1,4 @@
-//! Log directories of a broker: describe them, move partitions between them.
+//! DescribeLogDirs and AlterReplicaLogDirs requests.
 
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -13,33 +13,33 @@ use crate::kafka::{ErrorCode, codec};
 const DESCRIBE_VERSION: i16 = 4;
 const ALTER_VERSION: i16 = 2;
 
-/// One log directory.
+/// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
-    /// Its absolute path.
+    /// The absolute path.
     pub path: String,
-    /// It failed: nothing else is known of it.
+    /// Whether the directory has failed. If so, the other fields are empty.
     pub offline: bool,
-    /// Size of its volume in bytes, if told.
+    /// The size of the volume in bytes, if reported.
     pub total_bytes: Option<i64>,
-    /// What may still be written to it, if told.
+    /// The free space on the volume in bytes, if reported.
     pub usable_bytes: Option<i64>,
-    /// What it holds.
+    /// The partitions stored in the directory.
     pub partitions: Vec<PlacedPartition>,
 }
 
-/// One partition in a log directory.
+/// A replica in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedPartition {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub index: i32,
-    /// Bytes of its segments.
+    /// The total size of its segments.
     pub bytes: i64,
-    /// Offsets that a copy lacks.
+    /// How many offsets a future log is behind the current log.
     pub lag: i64,
-    /// A copy on its way here.
+    /// Whether this is a future log, the target of a move in progress.
     pub is_future: bool,
 }
 
@@ -48,11 +48,12 @@ impl Client {
     pub async fn describe_log_dirs(&mut self) -> Result<Vec<LogDirDescription>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         let answer = self.link.call(&request, DESCRIBE_VERSION).await?;
-        ClientError::check(answer.error_code, None, || "the log directories".to_owned())?;
+        ClientError::check(answer.error_code, None, || "describing log directories".to_owned())?;
         Ok(answer.results.iter().map(directory).collect())
     }
 
-    /// Begins to move partitions of a topic into a log directory. Fails with the first that is refused; the others move.
+    /// Starts moving partitions of a topic to a log directory. Returns the first error; partitions
+    /// without an error are still moved.
     pub async fn move_partitions(
         &mut self,
         topic: &str,

@@ -1,8 +1,8 @@
-//! A small client for one broker: what the command line needs, on the product's own wire code.
+//! A minimal client for a single broker, used by the command line.
 //!
-//! It speaks to the broker it is connected to and follows no leaders; requests are answered one by one. A [`Client`] belongs to
-//! one task. Responses go through the generated decoder without the guard that stands before a broker: connect it to brokers
-//! that you trust.
+//! It does not follow partition leaders, and has one request in flight at a time. A [`Client`]
+//! belongs to one task. Responses are parsed by the generated decoder without the allocation guard
+//! that protects the broker, so connect only to trusted brokers.
 
 mod admin;
 mod assignment;
@@ -33,14 +33,14 @@ pub use transactions::{
     ActiveProducer, ListedTransaction, TransactionDescription, TransactionFilter,
 };
 
-/// A connection to one broker whose versions are known.
+/// A connection to one broker, with negotiated API versions.
 #[derive(Debug)]
 pub struct Client {
     link: Link,
 }
 
 impl Client {
-    /// Connects and asks which versions the broker serves.
+    /// Connects and requests the API versions that the broker supports.
     pub async fn connect(args: Connect<'_>) -> Result<Self, ClientError> {
         Ok(Self { link: Link::open(args).await? })
     }

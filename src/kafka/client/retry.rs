@@ -1,33 +1,33 @@
-//! Trying again while a cluster settles: on brokers that apply metadata behind its commit, as Apache Kafka does, a topic is
-//! not led for a moment after it was created, and a coordinator loads before it answers.
+//! Retries with exponential backoff. Apache Kafka applies metadata asynchronously, so a new topic
+//! briefly has no leader, and a coordinator must load its state before it responds.
 
 use std::time::Duration;
 
 use super::error::{ClientError, is_retriable};
 use crate::env::{Clock, SystemClock};
 
-/// The first pause; each is twice as long as the one before.
+/// The first backoff; each later one is twice as long.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Tries in all: the pauses add up to ten seconds.
+/// The maximum number of retries. Their backoffs add up to about ten seconds.
 const TRIES_MAX: u32 = 9;
 
-/// How often something has been tried.
+/// A bounded number of retries with exponential backoff.
 #[derive(Debug, Default)]
 pub(super) struct Patience {
     tries: u32,
 }
 
 impl Patience {
-    /// Waits a while and returns true if trying again may help.
+    /// If the error is retriable and retries remain, waits for the backoff and returns true.
     pub(super) async fn allows(&mut self, error: &ClientError) -> bool {
         error.code().is_some_and(is_retriable) && self.has_more().await
     }
 
-    /// Waits a while and returns true unless it has been tried often enough.
+    /// If retries remain, waits for the backoff and returns true.
     pub(super) async fn has_more(&mut self) -> bool {
         let Some(pause) = self.next_pause() else { return false };
-        // The protocol has no way to be told, so a client asks again.
+        // The protocol has no notification for these conditions, so the client must poll.
         SystemClock::default().sleep(pause).await;
         true
     }
@@ -39,7 +39,7 @@ impl Patience {
     }
 }
 
-/// Pauses between attempts without a limit on their number: doubling, up to a second.
+/// Exponential backoff, capped at one second, for an unlimited number of attempts.
 #[derive(Debug)]
 pub(crate) struct Backoff(Duration);
 

@@ -1,4 +1,4 @@
-//! What a producer asks about a topic before it writes.
+//! The requests that a producer makes before writing: topic auto-creation and the batch size limit.
 
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -16,11 +16,11 @@ const TOPIC: i8 = 2;
 /// The settings that limit the size of a batch.
 const LIMITS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
 
-/// A broker gives the same error for a topic that it is creating and for one that it will not
-/// create, so this many requests, over about a second, tell them apart.
+/// A broker returns the same error for a topic that it is creating and for one that it will not
+/// create. This many requests, over about a second, distinguish the two.
 const UNKNOWN_RESPONSES_MAX: u32 = 7;
 
-/// Requests while a new topic has no leader, over about ten seconds.
+/// The number of requests while a new topic has no leader, over about ten seconds.
 const LEADERLESS_RESPONSES_MAX: u32 = 15;
 
 impl Client {
@@ -45,7 +45,7 @@ impl Client {
         }
     }
 
-    /// The largest batch that a topic accepts; `None` if the broker does not tell.
+    /// The largest batch that a topic accepts; `None` if the broker does not report it.
     pub(crate) async fn batch_limit(&mut self, topic: &str) -> Result<Option<usize>, ClientError> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(TOPIC)

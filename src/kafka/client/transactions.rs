@@ -1,6 +1,6 @@
-//! Transactions as an administrator sees them: list, describe, producers of a partition, abort.
+//! Admin requests that list, describe and abort transactions and describe producers.
 //!
-//! All calls go to the broker that the client is connected to. In a cluster of several it knows the transactions that it
+//! All requests go to the connected broker. In a cluster it knows only the transactions that it
 //! coordinates and the producers of the partitions that it leads.
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -24,35 +24,35 @@ use crate::types::{
 };
 
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
-/// First version that filters by duration (KIP-994).
+/// The first version that filters by duration (KIP-994).
 const DURATION_FROM: i16 = 1;
-/// First version that filters by a pattern (KIP-1152).
+/// The first version that filters by pattern (KIP-1152).
 const PATTERN_FROM: i16 = 2;
 const DESCRIBE_TRANSACTIONS_VERSION: i16 = 0;
 const DESCRIBE_PRODUCERS_VERSION: i16 = 0;
 const WRITE_TXN_MARKERS_VERSION: i16 = 1;
 
-/// Which transactions to list; the default stands for all.
+/// The filter of a ListTransactions request. The default matches all transactions.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionFilter {
-    /// In one of these states, by Kafka's names; empty for all.
+    /// Kafka's names of the states to match; empty matches all.
     pub states: Vec<String>,
-    /// Of one of these producers; empty for all.
+    /// The producer ids to match; empty matches all.
     pub producers: Vec<ProducerId>,
-    /// Open for longer than this many milliseconds.
+    /// Matches transactions that have been open for longer than this many milliseconds.
     pub longer_than_ms: Option<i64>,
-    /// With a transactional id that this regular expression matches as a whole.
+    /// A regular expression that must match the whole transactional id.
     pub pattern: Option<String>,
 }
 
-/// A transaction in a list.
+/// An entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedTransaction {
     /// The transactional id.
     pub id: String,
-    /// Its producer.
+    /// The producer id.
     pub producer: ProducerId,
-    /// Such as `Ongoing`.
+    /// The state, such as `Ongoing`.
     pub state: String,
 }
 
@@ -61,35 +61,35 @@ pub struct ListedTransaction {
 pub struct TransactionDescription {
     /// The transactional id.
     pub id: String,
-    /// Such as `Ongoing`.
+    /// The state, such as `Ongoing`.
     pub state: String,
-    /// Who writes in it.
+    /// The producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// How long a transaction may take.
+    /// The transaction timeout.
     pub timeout_ms: i32,
-    /// When the open one began; `None` without one.
+    /// The start time of the current or most recent transaction, if any.
     pub start: Option<Timestamp>,
-    /// Partitions of the open one.
+    /// The partitions of the current transaction.
     pub partitions: Vec<(String, PartitionIndex)>,
 }
 
-/// A producer as a partition knows it.
+/// The state of a producer in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Who.
+    /// The producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// Number of its last record.
+    /// The sequence number of its last record.
     pub last_sequence: i32,
-    /// When its last batch was written.
+    /// The timestamp of its last batch.
     pub last_timestamp: Timestamp,
-    /// Epoch of the coordinator that wrote its last marker; −1 before the first.
+    /// The coordinator epoch of its last transaction marker, or -1 if there is none.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins; `None` without one.
+    /// The first offset of its open transaction, if any.
     pub transaction_start: Option<Offset>,
 }
 
 impl Client {
-    /// The transactions that this broker coordinates, by transactional id.
+    /// Lists the transactions that this broker coordinates, sorted by transactional id.
     pub async fn list_transactions(
         &mut self,
         filter: &TransactionFilter,
@@ -120,7 +120,7 @@ impl Client {
             .with_duration_filter(filter.longer_than_ms.unwrap_or(-1))
             .with_transactional_id_pattern(filter.pattern.as_deref().map(codec::text));
         let answer = self.link.call(&request, version).await?;
-        ClientError::check(answer.error_code, None, || "the list of transactions".to_owned())?;
+        ClientError::check(answer.error_code, None, || "listing transactions".to_owned())?;
         let mut listed: Vec<ListedTransaction> = answer
             .transaction_states
             .iter()
@@ -134,12 +134,14 @@ impl Client {
         Ok(listed)
     }
 
-    /// Describes the transaction of a transactional id; TRANSACTIONAL_ID_NOT_FOUND if there is no such id.
+    /// Describes the transaction of a transactional id. Fails with TRANSACTIONAL_ID_NOT_FOUND if
+    /// the id is unknown.
     pub async fn describe_transaction(
         &mut self,
         id: &str,
     ) -> Result<TransactionDescription, ClientError> {
-        // As Kafka's own tools do: where nobody has ever used a transaction, no broker is the coordinator of one.
+        // Like Kafka's tools, find the coordinator first: there is none until `__transaction_state`
+        // has been created.
         self.coordinator(Coordinated::Transactions(id)).await?;
         let mut patience = Patience::default();
         loop {
@@ -158,13 +160,13 @@ impl Client {
             .with_transactional_ids(vec![TransactionalId(codec::text(id))]);
         let answer = self.link.call(&request, DESCRIBE_TRANSACTIONS_VERSION).await?;
         let Some(described) = answer.transaction_states.first() else {
-            return Err(self.link.malformed("the answer names no transactional id"));
+            return Err(self.link.malformed("the response contains no transactional id"));
         };
         ClientError::check(described.error_code, None, || format!("transactional id {id}"))?;
         Ok(description(described))
     }
 
-    /// The producers that a partition knows, by id.
+    /// Lists the active producers of a partition, sorted by producer id.
     pub async fn describe_producers(
         &mut self,
         topic: &str,
@@ -177,14 +179,14 @@ impl Client {
         let answer = self.link.call(&request, DESCRIBE_PRODUCERS_VERSION).await?;
         let partitions = answer.topics.first().and_then(|topic| topic.partitions.first());
         let Some(described) = partitions else {
-            return Err(self.link.malformed("the answer names no partition"));
+            return Err(self.link.malformed("the response contains no partition"));
         };
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || format!("{topic}-{partition}"))?;
         Ok(active_producers(described))
     }
 
-    /// Writes a marker to one partition, which ends the transaction there whatever its coordinator knows.
+    /// Writes a transaction marker to one partition, bypassing the coordinator.
     pub async fn write_marker(
         &mut self,
         topic: &str,
@@ -204,7 +206,7 @@ impl Client {
         let answer = self.link.call(&request, WRITE_TXN_MARKERS_VERSION).await?;
         let topics = answer.markers.first().and_then(|marker| marker.topics.first());
         let Some(result) = topics.and_then(|topic| topic.partitions.first()) else {
-            return Err(self.link.malformed("the answer names no partition"));
+            return Err(self.link.malformed("the response contains no partition"));
         };
         ClientError::check(result.error_code, None, || format!("{topic}-{partition}"))
     }
@@ -238,7 +240,7 @@ fn active_producers(described: &PartitionResponse) -> Vec<ActiveProducer> {
 }
 
 fn active_producer(state: &ProducerState) -> ActiveProducer {
-    // The wire gives the epoch 32 bits, everything else 16.
+    // This response encodes the epoch in 32 bits; everywhere else it has 16.
     let epoch = i16::try_from(state.producer_epoch).map_or(ProducerEpoch::NONE, ProducerEpoch::new);
     let start = state.current_txn_start_offset;
     ActiveProducer {

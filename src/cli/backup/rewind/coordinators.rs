@@ -1,4 +1,5 @@
-//! What the logs of coordinators said at a point in time, as far as other logs depend on it.
+//! The state of the group and transaction coordinators at the restore point, as far as other logs
+//! depend on it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,25 +10,25 @@ use crate::coordinator::records::{self, GroupRecord};
 use crate::coordinator::transactions::{self, Transaction, TransactionState};
 use crate::types::{Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicPartition};
 
-/// Committed offsets and transactions.
+/// The committed offsets and transactions at the restore point.
 #[derive(Debug, Default)]
 pub(in crate::cli::backup) struct Coordinators {
     commits: BTreeMap<(String, TopicPartition), Offset>,
     transactions: BTreeMap<String, Transaction>,
 }
 
-/// What that comes to for one partition each.
+/// The constraints that the coordinator state puts on each partition.
 #[derive(Debug, Default)]
 pub(in crate::cli::backup) struct Expectations {
     committed: BTreeMap<TopicPartition, Offset>,
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
-    /// Transactions that the coordinator will end at their time-out.
+    /// Transactions that the coordinator will abort when they time out.
     ongoing: BTreeMap<TopicPartition, BTreeMap<ProducerId, ProducerEpoch>>,
 }
 
 impl Coordinators {
-    /// Reads a partition of `__consumer_offsets`. Offsets of a transaction count whether it was committed or not: what was read is
-    /// there.
+    /// Reads a partition of `__consumer_offsets`. Transactional offsets count even if their
+    /// transaction was not committed, because the consumed records must have existed.
     pub fn read_groups(&mut self, log: &StoredLog<'_>) -> io::Result<()> {
         read(log, |key, value| {
             let Ok(Some(GroupRecord::OffsetCommit { group, topic, partition, value })) =
@@ -85,18 +86,18 @@ impl Coordinators {
 }
 
 impl Expectations {
-    /// The records below it were there.
+    /// The highest committed offset. All records below it existed at the restore point.
     pub fn committed(&self, partition: &TopicPartition) -> Offset {
         self.committed.get(partition).copied().unwrap_or(Offset::ZERO)
     }
 
-    /// Producers whose records were all there.
+    /// The producers whose transaction was decided, so that all of its records existed.
     pub fn decided(&self, partition: &TopicPartition) -> Option<&BTreeMap<ProducerId, Decision>> {
         self.decided.get(partition)
     }
 
-    /// Whether the coordinator will end what a producer has open in a partition, as it should end. Behind the marker of a
-    /// decided transaction begins one that the coordinator of the point knows nothing of.
+    /// Whether the restored coordinator will correctly complete a transaction that is open in the
+    /// partition. A transaction that starts after the marker of a decided one is unknown to it.
     pub fn is_cared_for(&self, partition: &TopicPartition, open: &Open) -> bool {
         let ProducerIdAndEpoch { id, epoch } = open.producer;
         let ongoing = self.ongoing.get(partition).and_then(|producers| producers.get(&id));
@@ -106,7 +107,7 @@ impl Expectations {
     }
 }
 
-/// Keys and values of all records that can be read.
+/// Visits the key and value of every readable record.
 fn read(log: &StoredLog<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) -> io::Result<()> {
     log.walk(|_, batch| {
         each_record(batch, &mut visit);

@@ -1,11 +1,16 @@
-//! `highwater restore --at`: takes the restored directories of a node back to a point in time that the archive covers.
+//! `highwater restore --at`: rewinds the restored log directories to a point in time that the
+//! archive covers.
 //!
-//! First the metadata, whose log says when it was changed. Then the logs of coordinators, which say what was committed and
-//! decided at the point. Then all others, so that nothing that depends on a record is there without it (`point`). What a
-//! producer had open is aborted by its coordinator when it starts; where the coordinator of that time knows nothing of it, it is
-//! aborted here.
+//! 1. The metadata log is truncated by the timestamps of its batches.
+//! 2. The coordinator logs are truncated next. They show which offsets were committed and which
+//!    transactions were decided at the restore point.
+//! 3. All other logs are truncated so that every record that those depend on is kept (`point`).
 //!
-//! Everything can be done again after a crash: a restore that goes on brings the files of the archive back first.
+//! An open transaction is aborted by its coordinator after startup. If the restored coordinator
+//! does not know the transaction, it is aborted here.
+//!
+//! The procedure can be repeated after a crash, because a resumed restore first extracts all files
+//! again.
 
 mod coordinators;
 mod point;
@@ -28,45 +33,39 @@ use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
 use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
 use crate::types::{Offset, Timestamp, TopicPartition};
 
-/// Which point, and what may be missing there.
+/// The point in time to restore to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Point {
     pub at: Timestamp,
-    /// Go on where the archive lacks something of that time.
+    /// Whether to continue if the archive lacks data from that time.
     pub incomplete: bool,
 }
 
-/// Why a point is not gone back to.
+/// Why rewinding failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RewindError {
-    /// It is not in the archive, or not all of it; the text says what.
+    /// The archive does not cover the restore point, or lacks data from that time.
     #[error("{0}")]
     Refused(String),
-    /// The disk failed.
     #[error("{}: {source}", .path.display())]
-    Io {
-        /// Which file or directory.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
-/// What was left out.
+/// What the rewind discarded.
 #[derive(Debug, Default)]
 pub(super) struct Rewound {
     pub records: u64,
-    /// That records were left out of.
+    /// The number of logs that were truncated.
     pub logs: u64,
-    /// Created after the point.
+    /// Topics with partitions that were created after the restore point.
     pub topics: BTreeSet<String>,
-    /// Logs where clocks of producers contradict each other.
+    /// Messages about logs whose producer timestamps are out of order around the restore point.
     pub doubts: Vec<String>,
-    /// What the archive does not have any more.
+    /// Messages about data from the restore point that the archive no longer has.
     pub missing: Vec<String>,
 }
 
-/// Takes the log directories `roots` back.
+/// Rewinds the restored log directories to `point`.
 pub(super) fn rewind(
     files: &dyn FileSystem,
     roots: &[PathBuf],
@@ -75,7 +74,9 @@ pub(super) fn rewind(
 ) -> Result<Rewound, RewindError> {
     if point.at > manifest.taken {
         let taken = format_timestamp(manifest.taken);
-        return Err(RewindError::Refused(format!("the archive is as of {taken}, not later")));
+        return Err(RewindError::Refused(format!(
+            "the restore point is after the archive's snapshot time, {taken}"
+        )));
     }
     let metadata = rewind_metadata(files, roots, manifest, point.at)?;
     let mut work = Work {
@@ -88,7 +89,7 @@ pub(super) fn rewind(
     if manifest.cleaned.is_none() {
         work.rewound
             .missing
-            .push("an archive of version 1 does not say what was compacted".to_owned());
+            .push("a version 1 archive does not record which logs were compacted".to_owned());
     }
     work.rewind_all(&logs)?;
     for root in roots {
@@ -97,7 +98,8 @@ pub(super) fn rewind(
     let Rewound { missing, .. } = &work.rewound;
     if !missing.is_empty() && !point.incomplete {
         return Err(RewindError::Refused(format!(
-            "the archive does not have all of {}:\n  {}\nUse an archive from before, or --incomplete to do without",
+            "the archive lacks data needed to restore to {}:\n  {}\nUse an older archive, or \
+             pass --incomplete to restore without that data",
             format_timestamp(point.at),
             missing.join("\n  ")
         )));
@@ -136,31 +138,32 @@ fn rewind_metadata(
 
 fn set_back(before: Timestamp, after: Timestamp) -> RewindError {
     RewindError::Refused(format!(
-        "the clock of the node was set back from {} to {}: choose a point before or after both",
+        "the node's clock was set back from {} to {}: choose a restore point before or after \
+         both times",
         format_timestamp(before),
         format_timestamp(after)
     ))
 }
 
-/// Topics of the point whose records were gone when the backup was made.
+/// Messages about topics that existed at the restore point but were deleted before the backup.
 fn deleted(metadata: &journal::Rewound) -> Vec<String> {
     let topics = metadata.image.topics.values();
     let gone = topics.filter(|topic| metadata.latest.topic_by_id(topic.id).is_none());
     let mut gone: Vec<String> = gone
         .map(|topic| match metadata.removed.get(&topic.id) {
             Some(time) => format!(
-                "topic {} was deleted at {}, and its records with it",
+                "topic {} was deleted with its records at {}",
                 topic.name,
                 format_timestamp(*time)
             ),
-            None => format!("topic {} was deleted, and its records with it", topic.name),
+            None => format!("topic {} was deleted with its records", topic.name),
         })
         .collect();
     gone.sort();
     gone
 }
 
-/// A partition that was there at the point.
+/// A partition that existed at the restore point.
 struct Kept {
     name: TopicPartition,
     root: PathBuf,
@@ -176,7 +179,7 @@ struct Work<'a> {
 }
 
 impl<'a> Work<'a> {
-    /// The partitions of the point; those that came later go.
+    /// Deletes the partitions created after the restore point and returns the others.
     fn sort_out(&mut self, roots: &[PathBuf], image: &Image) -> Result<Vec<Kept>, RewindError> {
         let mut kept = Vec::new();
         for root in roots {
@@ -220,7 +223,7 @@ impl<'a> Work<'a> {
         StoredLog::find(self.files, &kept.directory).map_err(failed(&kept.directory))
     }
 
-    /// Cuts a log off where it ended.
+    /// Truncates a log to its end at the restore point.
     fn cut(&mut self, kept: &Kept, expected: &Expectations) -> Result<StoredLog<'a>, RewindError> {
         let log = self.find(kept)?;
         let mut finder = EndFinder::new(Knowledge {
@@ -250,7 +253,8 @@ impl<'a> Work<'a> {
         let name = &kept.name;
         if end.kept_later > 0 || end.left_out_earlier > 0 {
             self.rewound.doubts.push(format!(
-                "{name}: {} records with later times were kept, and {} with earlier ones left out",
+                "{name}: {} records with later timestamps were kept, and {} with earlier \
+                 timestamps were discarded",
                 end.kept_later, end.left_out_earlier
             ));
         }
@@ -261,13 +265,15 @@ impl<'a> Work<'a> {
         };
         if lost > 0 {
             self.rewound.missing.push(format!(
-                "{name}: {lost} keys were written again, and compaction has taken what they may have been"
+                "{name}: {lost} keys were written after the restore point, and compaction may \
+                 have removed their earlier values"
             ));
         }
         Ok(())
     }
 
-    /// Ends what nobody else will end, and takes what lies beside the log back with it.
+    /// Aborts the transactions that no coordinator knows, and truncates the producer snapshots and
+    /// the leader epoch cache to match the log.
     fn settle(&self, kept: &Kept, log: &StoredLog<'_>, expected: &Expectations) -> io::Result<()> {
         let mut ending = log.ending()?;
         let open = std::mem::take(&mut ending.open).into_values();
@@ -277,7 +283,7 @@ impl<'a> Work<'a> {
             log.abort(&mut ending, &orphans, self.at)?;
         }
         log.trim_beside(ending.next)?;
-        // Deleted records stay deleted.
+        // The log start offset is not rewound: deleted records stay deleted.
         let start = self.log_start(kept)?;
         if start > ending.next { log.begin_at(start) } else { Ok(()) }
     }
@@ -302,7 +308,7 @@ impl From<io::Error> for WalkError {
     }
 }
 
-/// Of a topic with this id, and not added to it later.
+/// Whether `image` has this partition under the same topic id.
 fn was_there(
     files: &dyn FileSystem,
     directory: &Path,
@@ -314,11 +320,11 @@ fn was_there(
     Ok(topic.partition(name.partition).is_some() && id.is_none_or(|id| id == topic.id))
 }
 
-/// Only of what is there.
+/// Removes the log start offsets of the partitions that were deleted.
 fn trim_log_starts(files: &dyn FileSystem, root: &Path, logs: &[Kept]) -> io::Result<()> {
     let path = root.join(Checkpoint::LogStart.file_name());
     let Some(bytes) = files.read(&path)? else { return Ok(()) };
-    // A damaged one counts as lost to the broker as well.
+    // The broker also ignores a corrupt checkpoint.
     let Ok(mut starts) = decode_offsets(&bytes) else { return Ok(()) };
     starts.retain(|name, _| logs.iter().any(|log| log.root == root && log.name == *name));
     write_atomically(files, &path, &encode_offsets(&starts))

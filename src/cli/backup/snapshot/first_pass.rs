@@ -1,4 +1,4 @@
-//! The first pass over the logs: the segments and their lengths before the time of the cut.
+//! The first pass over the logs: records the segments and their lengths before the snapshot time.
 
 use std::collections::HashMap;
 use std::io;
@@ -15,18 +15,18 @@ use crate::types::{Offset, Timestamp};
 
 #[derive(Debug)]
 pub(super) struct Survey {
-    /// Before any log was measured.
+    /// A time before any log was measured.
     pub begun: Timestamp,
-    /// Log directory and name of all partition directories, in the order of the survey.
+    /// The log directory index and name of every partition directory, in the order of measurement.
     pub names: Vec<(usize, String)>,
     logs: HashMap<String, SurveyedLog>,
 }
 
 #[derive(Debug)]
 pub(super) struct SurveyedLog {
-    /// Base offset and bytes, the oldest first.
+    /// The base offset and length of each segment, oldest first.
     pub segments: Vec<(Offset, u64)>,
-    /// The last segment had that length at some instant in here.
+    /// The last segment had the recorded length at some instant in this interval.
     pub measured: RangeInclusive<Timestamp>,
 }
 
@@ -70,13 +70,14 @@ impl SurveyedLog {
         Ok(Self { segments, measured: before..=env.clock.wall() })
     }
 
-    /// Whether the log has another active segment by now.
+    /// Whether the log has rolled a new active segment since it was measured.
     pub fn has_rolled(&self, log: &PinnedLog) -> bool {
         let newest = log.segments.last().map(|last| last.base);
         !log.ends_with_active || self.segments.last().map(|(base, _)| *base) != newest
     }
 
-    /// Whether a segment that was sealed is gone or has another length.
+    /// Whether a sealed segment has been removed, other than by retention, or has changed its
+    /// length.
     pub fn has_changed_sealed_segments(&self, log: &PinnedLog, is_compacted: bool) -> bool {
         let first = log.segments.first().map(|first| first.base);
         let is_expired = |base| !is_compacted && first.is_some_and(|first| base < first);
@@ -89,7 +90,7 @@ impl SurveyedLog {
     }
 }
 
-/// Log directory and name of every partition directory, symbolic links included.
+/// The log directory index and name of every partition directory, including symbolic links.
 pub(super) fn partitions(
     files: &dyn FileSystem,
     roots: &Roots,

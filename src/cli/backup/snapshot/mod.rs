@@ -1,17 +1,17 @@
-//! Finds a consistent cut through all logs while the broker appends to them.
+//! Takes a consistent snapshot of all logs while the broker appends to them.
 //!
-//! The broker stamps coordinator records and transaction markers with its clock, after everything
-//! that they depend on was appended. So the batches stamped up to a time, with all that was in the
-//! logs at that time, are a consistent state.
+//! The broker timestamps coordinator records and transaction markers with its own clock, after
+//! everything they depend on has been appended. The contents of the logs at some time, plus the
+//! batches with a broker timestamp up to that time, are therefore a consistent state.
 //!
-//! 1. `survey` notes the length of every segment.
-//! 2. The time of the cut is read from the clock.
+//! 1. `first_pass` records the length of every segment.
+//! 2. The snapshot time is read from the clock.
 //! 3. `pinned_log` opens every segment, so that retention and compaction cannot remove it.
-//! 4. `tail` reads what was appended between 1 and 3. A log is cut before its first batch stamped
-//!    after the time of the cut, or before the first batch of a transaction that its coordinator
-//!    did not know then (`transactions`).
+//! 4. `tail` reads what was appended between steps 1 and 3. The snapshot of a log ends before its
+//!    first batch with a broker timestamp after the snapshot time, or before the first batch of a
+//!    transaction that the coordinator did not know at that time (`transactions`).
 //!
-//! An attempt is repeated only if its result cannot be proved consistent; see [`AttemptError`].
+//! An attempt is retried only if its result cannot be proved consistent; see [`AttemptError`].
 
 mod first_pass;
 mod pinned_log;
@@ -38,20 +38,20 @@ use crate::types::Timestamp;
 /// How far the wall clock may deviate from the monotonic clock during an attempt.
 const CLOCK_STEP_MS_MAX: u64 = 5;
 
-/// Attempts that are made however long they take.
+/// The number of attempts that are made regardless of the timeout.
 const ATTEMPTS_MIN: u64 = 3;
 
-/// Why a log matters to others.
+/// How other logs depend on a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// `__transaction_state`: what was decided.
+    /// `__transaction_state`, which holds the outcomes of transactions.
     Transactions,
-    /// `__consumer_offsets`, `__share_group_state`: what points into other logs.
+    /// `__consumer_offsets` and `__share_group_state`, which hold offsets into other logs.
     Groups,
     Records,
 }
 
-/// By the name of its directory.
+/// The role of a log, from the name of its directory.
 pub(super) fn role(name: &str) -> Role {
     match DirectoryName::parse(name) {
         DirectoryName::Partition(partition) => match partition.topic.as_str() {
@@ -63,21 +63,21 @@ pub(super) fn role(name: &str) -> Role {
     }
 }
 
-/// All logs of clients and coordinators, cut at one time.
+/// A consistent snapshot of all topic and coordinator logs.
 #[derive(Debug)]
 pub(super) struct Moment {
     pub at: Timestamp,
     /// Sorted by log directory and name.
     pub logs: Vec<PinnedLog>,
-    /// Partition directories that were listed but could not be opened: deleted, moved between log
-    /// directories, or symbolic links without a target.
+    /// Partition directories that were listed but could not be opened: deleted, moved to another
+    /// log directory, or dangling symbolic links.
     pub vanished: Vec<String>,
 }
 
-/// Why an attempt has no result.
+/// Why an attempt failed.
 #[derive(Debug)]
 pub(super) enum AttemptError {
-    /// The broker changed a log in a way that hides its state at the time of the cut.
+    /// The broker changed a log in a way that hides its state at the snapshot time.
     Retry { log: String, reason: &'static str },
     /// Another attempt would fail too.
     Fatal(BackupError),
@@ -88,12 +88,14 @@ impl AttemptError {
         Self::Retry { log: log.to_owned(), reason }
     }
 
-    /// An I/O error in a log. A file that has vanished was deleted by the broker.
+    /// Classifies an I/O error in a log. A missing file was deleted by the broker, so the attempt
+    /// can be retried.
     pub fn at(log: &Path) -> impl FnOnce(io::Error) -> Self + '_ {
         move |error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                Self::retry(&log.display().to_string(), "a file was deleted while it was read")
-            }
+            io::ErrorKind::NotFound => Self::retry(
+                &log.display().to_string(),
+                "a file was deleted while it was being read",
+            ),
             _ => Self::Fatal(BackupError::at(log)(error)),
         }
     }
@@ -105,7 +107,7 @@ impl From<BackupError> for AttemptError {
     }
 }
 
-/// Repeats `attempt` until it succeeds or `patience` has passed.
+/// Repeats `attempt` until it succeeds or `timeout` has elapsed.
 pub(super) fn with_retries<T>(
     env: &Env,
     patience: Duration,
@@ -128,15 +130,15 @@ pub(super) fn with_retries<T>(
     }
 }
 
-/// What the attempts of one backup share.
+/// Takes snapshots, and carries what it learns from one attempt to the next.
 #[derive(Debug)]
 pub(super) struct Finder<'a> {
     env: &'a Env,
     roots: &'a Roots,
-    /// Logs that may be compacted. They are surveyed last and pinned first, which leaves the
-    /// cleaner the least time in between.
+    /// Logs that may be compacted. They are measured last and pinned first, which gives the cleaner
+    /// the least time to change them.
     pub compacted: HashSet<String>,
-    /// Logs that rolled during an earlier attempt; of the compacted ones they go before the others.
+    /// Logs that rolled during an earlier attempt. Among the compacted logs, they are pinned first.
     rolling: HashSet<String>,
 }
 
@@ -145,19 +147,22 @@ impl<'a> Finder<'a> {
         Self { env, roots, compacted: HashSet::new(), rolling: HashSet::new() }
     }
 
-    /// One attempt. Blocks.
+    /// Makes one attempt. Blocks.
     pub fn find(&mut self, pins: &mut Pins) -> Result<Moment, AttemptError> {
         let clock_offset = self.clock_offset_ms();
         let urgency = |name: &str| (self.compacted.contains(name), self.rolling.contains(name));
         let survey = Survey::take(self.env, self.roots, urgency)?;
         let at = self.env.clock.wall();
-        // Batches can be stamped `at` until that millisecond ends.
+        // Batches can still get the timestamp `at` until that millisecond ends.
         while self.env.clock.wall() == at {
             give_way();
         }
         let logs = self.pin(&survey, pins)?;
         if self.clock_offset_ms().abs_diff(clock_offset) > CLOCK_STEP_MS_MAX {
-            return Err(AttemptError::retry("the system clock", "it was stepped"));
+            return Err(AttemptError::retry(
+                "the system clock",
+                "the time jumped during the attempt",
+            ));
         }
         self.cut(&survey, logs, at)
     }
@@ -167,7 +172,8 @@ impl<'a> Finder<'a> {
         self.env.clock.wall().get() - monotonic
     }
 
-    /// Transaction logs come last, so that they know the producer of every batch in the others.
+    /// Pins all logs. Transaction state logs come last, so that they cover the producer of every
+    /// batch in the other logs.
     fn pin(&mut self, survey: &Survey, pins: &mut Pins) -> Result<Vec<PinnedLog>, AttemptError> {
         let files = self.env.files.as_ref();
         let mut logs = Vec::with_capacity(survey.names.len());
@@ -200,17 +206,20 @@ impl<'a> Finder<'a> {
         Ok(logs)
     }
 
-    /// A log that moves between log directories can be seen in both.
+    /// A log that is moving between log directories can be listed in both.
     fn refuse_duplicates(&self, logs: &[PinnedLog]) -> Result<(), AttemptError> {
         let mut roots: BTreeMap<&str, usize> = BTreeMap::new();
         for log in logs {
             let Some(other) = roots.insert(&log.name, log.root) else { continue };
             let paths = [other, log.root].map(|root| self.roots.paths[root].join(&log.name));
             if paths.iter().any(|path| matches!(self.env.files.stat(path), Ok(None))) {
-                return Err(AttemptError::retry(&log.name, "it was moved"));
+                return Err(AttemptError::retry(
+                    &log.name,
+                    "the partition was moved to another log directory",
+                ));
             }
             return Err(AttemptError::Fatal(BackupError::Refused(format!(
-                "{} is in both {} and {}: start the node once, which sets one of them aside",
+                "{} exists in both {} and {}; start the broker once, which sets one copy aside",
                 log.name,
                 self.roots.paths[other].display(),
                 self.roots.paths[log.root].display()

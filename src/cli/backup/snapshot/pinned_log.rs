@@ -1,9 +1,10 @@
 //! The second pass over the logs: opens the segments of one log so that they cover its offsets
-//! without a gap or an overlap, while the broker rolls, deletes and replaces them.
+//! without a gap or an overlap, while the broker rolls, deletes and replaces segments.
 //!
-//! Segments are opened newest first. The cleaner works oldest first, so the result is a state that
-//! an interrupted cleaning could have left: no tombstone is missing while an older value is there.
-//! A second listing shows whether segments were merged meanwhile.
+//! Segments are opened newest first and the cleaner works oldest first, so the result is a state
+//! that an interrupted compaction could have left: no tombstone is missing while an older value of
+//! its key is present. A second directory listing shows whether segments were merged in the
+//! meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,26 +19,26 @@ use crate::log::scan::StoredBatch;
 use crate::log::topic_id_in;
 use crate::types::{Offset, TopicId};
 
-/// How often a directory is listed before the attempt is given up.
+/// The maximum number of directory listings before the attempt fails.
 const LISTINGS_MAX: usize = 100;
 
-/// A log with its segments open.
+/// A log whose segments are held open.
 #[derive(Debug)]
 pub(in crate::cli::backup) struct PinnedLog {
-    /// Which log directory holds it.
+    /// The index of its log directory.
     pub root: usize,
-    /// Name of its directory there.
+    /// The name of its partition directory.
     pub name: String,
     pub role: Role,
     /// From `partition.metadata`, if that is readable.
     pub topic_id: Option<TopicId>,
-    /// The oldest first.
+    /// Oldest first.
     pub segments: Vec<PinnedSegment>,
-    /// False if the log rolled while its segments were opened.
+    /// False if the log rolled while its segments were being opened.
     pub ends_with_active: bool,
-    /// Names of producer snapshots and other small files.
+    /// The names of producer snapshots and other small files.
     pub small_files: Vec<String>,
-    /// Segments in the middle of the log of which only the index is left.
+    /// Segments in the middle of the log whose index exists but whose `.log` file is missing.
     pub lost_segments: Vec<Offset>,
 }
 
@@ -45,7 +46,7 @@ pub(in crate::cli::backup) struct PinnedLog {
 pub(in crate::cli::backup) struct PinnedSegment {
     pub base: Offset,
     pub file: Arc<PinnedFile>,
-    /// How much of it belongs to the backup.
+    /// The length of the prefix that belongs to the backup.
     pub bytes: u64,
 }
 
@@ -55,7 +56,8 @@ pub(in crate::cli::backup) fn segment_base(name: &str) -> Option<Offset> {
 }
 
 impl PinnedLog {
-    /// `None` if the directory is gone. Sealed segments leave `reserved` pins to other logs.
+    /// Returns `None` if the directory no longer exists. Sealed segments are pinned only while more
+    /// than `reserved` pins remain for other logs.
     pub(super) fn open(
         files: &dyn FileSystem,
         (root, directory): (usize, &Path),
@@ -82,7 +84,7 @@ impl PinnedLog {
         }))
     }
 
-    /// Visits the batches that belong to the backup, with the index of the segment and the position.
+    /// Visits the batches that belong to the backup, with their segment index and byte position.
     pub fn walk(&self, mut visit: impl FnMut(usize, u64, &StoredBatch<'_>)) -> io::Result<()> {
         for (index, segment) in self.segments.iter().enumerate() {
             segment.walk(|position, batch| visit(index, position, batch))?;
@@ -92,7 +94,7 @@ impl PinnedLog {
 }
 
 impl PinnedSegment {
-    /// Visits its batches with their positions, up to the first bytes that are not a batch.
+    /// Visits the batches with their byte positions, stopping at the first invalid framing.
     pub fn walk(&self, mut visit: impl FnMut(u64, &StoredBatch<'_>)) -> io::Result<()> {
         let file: Arc<dyn File> = self.file.clone();
         let mut walk = Walk::new(file, Some(self.bytes))?.unverified();
@@ -112,7 +114,7 @@ struct Opener<'a> {
 }
 
 impl Opener<'_> {
-    /// `None` if no two listings in a row agree.
+    /// Returns `None` if no two consecutive listings agree.
     fn run(&mut self) -> io::Result<Option<(Listing, Option<TopicId>)>> {
         let mut topic_id = topic_id_in(self.files, self.directory)?;
         let mut listing = Listing::read(self.files, self.directory)?;
@@ -123,7 +125,7 @@ impl Opener<'_> {
             let is_confirmed = self.reconcile(&known, &listing.bases());
             let id_now = topic_id_in(self.files, self.directory)?;
             if id_now != topic_id {
-                // The topic was deleted and created again.
+                // The topic was deleted and recreated.
                 topic_id = id_now;
                 self.open.clear();
             } else if is_confirmed {
@@ -136,7 +138,7 @@ impl Opener<'_> {
         Ok(None)
     }
 
-    /// Opens those that are not open yet, unless they have vanished.
+    /// Opens the segments that are not open yet, skipping those that no longer exist.
     fn open_all(&mut self, listing: &Listing, bases: &BTreeSet<Offset>) -> io::Result<()> {
         for (index, base) in bases.iter().copied().rev().enumerate() {
             if self.open.contains_key(&base) {
@@ -156,8 +158,8 @@ impl Opener<'_> {
         Ok(())
     }
 
-    /// Closes the segments that a new listing shows to be outdated; true if the listings differ
-    /// only by new segments at the end and by expired ones at the start.
+    /// Closes the segments that a new listing shows to be outdated. Returns true if the listings
+    /// differ only by new segments at the end and expired segments at the start.
     fn reconcile(&mut self, known: &BTreeSet<Offset>, listed: &BTreeSet<Offset>) -> bool {
         let (Some(newest), Some(first)) = (known.last(), listed.first()) else {
             self.open.clear();
@@ -166,7 +168,7 @@ impl Opener<'_> {
         let mut is_confirmed = listed.contains(newest);
         for base in known.symmetric_difference(listed).filter(|base| *base <= newest) {
             self.open.remove(base);
-            // A merged segment has the name of the first of those it replaces.
+            // A merged segment takes the name of the first segment it replaces.
             if let Some(before) = listed.range(..base).next_back() {
                 self.open.remove(before);
             }
@@ -175,7 +177,8 @@ impl Opener<'_> {
         is_confirmed && listed.range(..=newest).all(|base| self.open.contains_key(base))
     }
 
-    /// A listing can miss both names of a file that is being renamed from `.swap`.
+    /// Checks that the segment is really gone: a listing can miss both names of a file that is
+    /// being renamed from `.swap`.
     fn has_expired(&self, base: Offset) -> bool {
         [".swap", ""].iter().all(|suffix| {
             let path = self.directory.join(format!("{:020}.log{suffix}", base.get()));
@@ -183,7 +186,7 @@ impl Opener<'_> {
         })
     }
 
-    /// Leaves out the segments that a finished `.swap` file replaces, as a start would.
+    /// Drops the segments that a complete `.swap` file replaces, as recovery would.
     fn drop_replaced(&mut self, listing: &Listing) -> io::Result<()> {
         let Some(first) = listing.swaps.first() else { return Ok(()) };
         let mut end = *first;
@@ -199,10 +202,10 @@ impl Opener<'_> {
 #[derive(Debug, Default)]
 struct Listing {
     logs: BTreeSet<Offset>,
-    /// Finished output of the cleaner that has not got its final name.
+    /// Complete cleaner output that has not been renamed to its final name yet.
     swaps: BTreeSet<Offset>,
     indexes: Vec<Offset>,
-    /// The cleaner or retention has files here under temporary names.
+    /// Whether the cleaner or retention has files with temporary names in the directory.
     is_in_transition: bool,
     small_files: Vec<String>,
 }

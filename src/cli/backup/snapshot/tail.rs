@@ -1,4 +1,5 @@
-//! Reads what was appended to a log between the two passes, and cuts the log there.
+//! Reads what was appended to a log between the two passes (its tail), and finds where the snapshot
+//! of the log ends.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +13,7 @@ use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::scan::{Framing, frame};
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
-/// Where a batch begins.
+/// The start position of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     /// Index into the segments of the log.
@@ -20,31 +21,31 @@ pub(super) struct Position {
     pub byte: u64,
 }
 
-/// The first batch in the tail of a transaction that has no marker before the cut.
+/// A transaction with batches in the tail and no marker before the snapshot time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenTransaction {
     pub first: Position,
     pub epoch: ProducerEpoch,
-    /// The stamp of the producer's marker before it, if that was read.
+    /// The timestamp of the producer's previous marker, if the scan passed it.
     pub previous_marker: Option<Timestamp>,
 }
 
 #[derive(Debug)]
 pub(super) struct Tail {
-    /// The first batch stamped after the time of the cut.
+    /// The first batch with a broker timestamp after the snapshot time.
     pub first_late: Option<Position>,
     pub open: BTreeMap<ProducerId, OpenTransaction>,
-    /// The tail began at some instant in here.
+    /// The tail started at some instant in this interval.
     pub begun: RangeInclusive<Timestamp>,
-    /// A batch at the end that was being written.
+    /// An incomplete last batch that was still being written.
     partial: Option<Position>,
-    /// Compaction may have removed records in favour of ones in the tail.
+    /// Whether compaction may have removed records in favour of records in the tail.
     is_cleaned: bool,
     markers: BTreeMap<ProducerId, Timestamp>,
 }
 
 impl Tail {
-    /// `window` reaches from the time of the cut to the end of the second pass.
+    /// `window` extends from the snapshot time to the end of the second pass.
     pub fn read(
         log: &PinnedLog,
         survey: &Survey,
@@ -65,13 +66,15 @@ impl Tail {
         match late.map_err(AttemptError::at(Path::new(&log.name)))? {
             Some(stamp) if stamp > *window.end() => Err(AttemptError::retry(
                 &log.name,
-                "the broker's clock is ahead of this one; run the backup on the broker's host",
+                "the broker's clock is ahead of the local clock; run the backup on the broker's \
+                 host",
             )),
             _ => Ok(tail),
         }
     }
 
-    /// Reads from the surveyed end to the first batch stamped after `at`, and returns that stamp.
+    /// Scans from the end measured by the first pass to the first batch with a broker timestamp
+    /// after `at`, and returns that timestamp.
     fn scan(
         &mut self,
         log: &PinnedLog,
@@ -82,7 +85,7 @@ impl Tail {
         let mut next_offset = None;
         for (index, segment) in log.segments.iter().enumerate().skip(first) {
             let is_last = index + 1 == log.segments.len();
-            // What lies before this was there at the survey.
+            // The bytes before this position already existed in the first pass.
             let old_bytes = if segment.base == base { bytes } else { 0 };
             let mut byte = 0;
             if is_last && old_bytes > 0 && begins_batch(segment, old_bytes)? {
@@ -96,7 +99,7 @@ impl Tail {
                 let position = Position { segment: index, byte };
                 byte += size;
                 let Some(header) = header else { continue };
-                // Appends leave no gaps in the offsets; only the cleaner does.
+                // Appends leave no offset gaps; only compaction does.
                 self.is_cleaned |= next_offset.is_some_and(|next| next != header.base_offset)
                     || i64::from(header.records_count) <= i64::from(header.last_offset_delta);
                 next_offset = Some(header.last_offset().plus(1));
@@ -126,14 +129,18 @@ impl Tail {
         }
     }
 
-    /// Ends the log before the first late batch, or before `unknown` if that comes earlier.
+    /// Ends the snapshot of the log before the first late batch, or before `unknown` if that is
+    /// earlier.
     pub fn cut(self, log: &mut PinnedLog, unknown: Option<Position>) -> Result<(), AttemptError> {
         let ends = [self.first_late, unknown, self.partial];
         let end = ends.into_iter().flatten().min();
-        // The cleaner reads every segment but the active one.
+        // The cleaner reads every segment except the active one.
         let is_in_active = end.is_none_or(|end| end.segment + 1 == log.segments.len());
         if self.is_cleaned && !(is_in_active && log.ends_with_active) {
-            return Err(AttemptError::retry(&log.name, "it was compacted beyond the cut"));
+            return Err(AttemptError::retry(
+                &log.name,
+                "the log was compacted past the snapshot time",
+            ));
         }
         let Some(end) = end else { return Ok(()) };
         log.segments.truncate(end.segment + 1);
@@ -142,7 +149,7 @@ impl Tail {
     }
 }
 
-/// Size and header of the whole batch at `byte`; messages of the old formats have no header.
+/// The size and header of the complete batch at `byte`. Messages with magic 0 or 1 have no header.
 fn batch_at(segment: &PinnedSegment, byte: u64) -> io::Result<Option<(u64, Option<BatchHeader>)>> {
     let mut prefix = [0; HEADER_LEN];
     let read = segment.file.read_at(&mut prefix, byte)?;
@@ -153,8 +160,9 @@ fn batch_at(segment: &PinnedSegment, byte: u64) -> io::Result<Option<(u64, Optio
     Ok((byte + size as u64 <= segment.bytes).then_some((size as u64, header)))
 }
 
-/// A length that was measured during a write lies inside a batch. Random bytes do not frame
-/// batches with consecutive offsets up to the end of the file.
+/// Whether a batch starts at `byte`. A length measured during a write can point into the middle of
+/// a batch, but arbitrary bytes do not parse as batches with consecutive offsets up to the end of
+/// the file.
 fn begins_batch(segment: &PinnedSegment, mut byte: u64) -> io::Result<bool> {
     let mut next = None;
     while let Some((size, Some(header))) = batch_at(segment, byte)? {
@@ -167,7 +175,7 @@ fn begins_batch(segment: &PinnedSegment, mut byte: u64) -> io::Result<bool> {
     Ok(byte == segment.bytes)
 }
 
-/// Whether the incomplete batch at `byte` is an append in progress, and not old damage.
+/// Whether the incomplete batch at `byte` is an append in progress and not earlier corruption.
 fn is_being_written(segment: &PinnedSegment, byte: u64, old_bytes: u64) -> io::Result<bool> {
     let mut prefix = [0; HEADER_LEN];
     let read = segment.file.read_at(&mut prefix, byte)?;

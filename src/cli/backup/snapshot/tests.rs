@@ -1,4 +1,4 @@
-//! The two passes over real files, with the broker's appends placed before, between and after them.
+//! Runs both passes on real files, with appends before, between and after them.
 
 #![allow(clippy::disallowed_methods, reason = "real files")]
 
@@ -31,7 +31,7 @@ struct Node {
     clock: Arc<ManualClock>,
     env: Env,
     roots: Roots,
-    /// Base of the active segment and log end offset.
+    /// The base offset of the active segment and the log end offset of each log.
     ends: BTreeMap<String, (i64, i64)>,
 }
 
@@ -59,7 +59,7 @@ impl Node {
         file.unwrap().write_all(bytes).unwrap();
     }
 
-    /// Appends a batch of one record; its offset.
+    /// Appends a batch of one record and returns its offset.
     fn append(&mut self, log: &str, mut batch: Vec<u8>) -> i64 {
         let (base, end) = self.ends.get(log).copied().unwrap_or_default();
         set_offset_and_epoch(&mut batch, Offset::new(end), LeaderEpoch::new(0));
@@ -83,7 +83,7 @@ impl Node {
         Survey::take(&self.env, &self.roots, |name| name == "compacted-0").unwrap()
     }
 
-    /// The offsets in each log of the cut.
+    /// The offsets that the snapshot includes, by log.
     fn cut(&self, survey: &Survey, at: Timestamp) -> Result<Cut, AttemptError> {
         let mut finder = Finder::new(&self.env, &self.roots);
         finder.compacted.insert("compacted-0".to_owned());
@@ -105,7 +105,7 @@ fn batch(template: BatchTemplate, time: Timestamp, key: &[u8], value: &[u8]) -> 
     builder.build().unwrap()
 }
 
-/// Where the batches of one transaction were appended.
+/// The offsets at which the batches of one transaction were appended.
 #[derive(Clone, Debug, Default)]
 struct History {
     added: BTreeMap<&'static str, i64>,
@@ -165,7 +165,7 @@ impl Producer {
                 let (producer_id, producer_epoch, plain) = (id, epoch, BatchTemplate::default());
                 let template =
                     BatchTemplate { transactional: true, producer_id, producer_epoch, ..plain };
-                // A producer's own timestamps say nothing.
+                // Producer timestamps must not affect the snapshot.
                 let time = Timestamp::new(random.next_u64() as i64 & 0xffff);
                 history.data.insert(log, node.append(log, batch(template, time, b"k", b"v")));
             }
@@ -201,14 +201,17 @@ impl Producer {
         self.transactions.push(history);
     }
 
-    /// Nothing is in the cut without what it depends on.
+    /// Asserts that the snapshot includes everything its batches depend on.
     fn assert_consistent(&self, cut: &Cut) {
         let has = |log: &str, offset: &i64| cut.get(log).is_some_and(|all| all.contains(offset));
         let knows = |offset: Option<i64>| offset.is_some_and(|at| has(&self.coordinator(), &at));
         for history in &self.transactions {
             for (log, offset) in &history.data {
-                assert!(!has(log, offset) || knows(Some(history.added[log])), "it would hang");
-                assert!(has(log, offset) || !knows(history.decided), "committed, but not whole");
+                assert!(
+                    !has(log, offset) || knows(Some(history.added[log])),
+                    "the transaction would hang"
+                );
+                assert!(has(log, offset) || !knows(history.decided), "committed but incomplete");
             }
             for (log, offset) in &history.markers {
                 assert!(!has(log, offset) || knows(history.decided), "a marker without decision");
@@ -218,13 +221,14 @@ impl Producer {
     }
 }
 
-/// Transactions of both versions, plain records with their commits, and rolls.
+/// A workload of version 1 and version 2 transactions, plain records with offset commits, and
+/// segment rolls.
 struct Load {
     producers: Vec<Producer>,
-    /// Log, offset of a record, and offset of the commit that points after it.
+    /// The log, the offset of a record, and the offset of the commit record that points past it.
     commits: Vec<(&'static str, i64, i64)>,
     random: SeededRandom,
-    /// The clock ticks once in so many steps.
+    /// On average, the clock ticks once in this many steps.
     steps_per_tick: u64,
 }
 
@@ -280,7 +284,7 @@ fn a_cut_through_running_transactions_is_consistent_and_has_all_that_was_there_a
             assert!(cut[&log].starts_with(&Vec::from_iter(0..end)), "{log}");
         }
     }
-    assert!(repeated < SEEDS / 10, "{repeated} attempts had no result");
+    assert!(repeated < SEEDS / 10, "{repeated} attempts had to be retried");
 }
 
 #[test]
@@ -338,6 +342,8 @@ fn a_broker_whose_clock_is_ahead_is_noticed() {
     let mut node = Node::new();
     let (survey, at) = (node.survey(), node.clock.wall());
     node.append(GROUPS, batch(BatchTemplate::default(), Timestamp::new(9000), b"k", b"v"));
-    let Err(AttemptError::Retry { reason, .. }) = node.cut(&survey, at) else { panic!("a result") };
+    let Err(AttemptError::Retry { reason, .. }) = node.cut(&survey, at) else {
+        panic!("expected a retry")
+    };
     assert!(reason.contains("clock"));
 }

@@ -1,6 +1,6 @@
-//! Decides whether a transaction that is open in the tail of a log had begun at the time of the
-//! cut. If it had not, the restored coordinator would never end it, or would end it with the marker
-//! of the transaction before.
+//! Decides whether a transaction that is open in the tail of a log had started at the snapshot
+//! time. If it had not, its batches must be excluded: the restored coordinator would never complete
+//! it, or would complete it with the marker of the previous transaction.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -12,16 +12,17 @@ use crate::coordinator::transactions::{self, Transaction, TransactionState};
 use crate::storage::DirectoryName;
 use crate::types::{ProducerId, TopicPartition, TransactionVersion};
 
-/// What the transaction logs say about the producers that are open in a tail.
+/// The coordinator state of the producers that have an open transaction in some tail.
 #[derive(Debug, Default)]
 pub(super) struct CoordinatorState {
     at_cut: HashMap<ProducerId, Transaction>,
-    /// Producers with a record after the cut. The others are where their coordinator left them.
+    /// Producers with a state change after the snapshot time. For all others, the restored
+    /// coordinator's state is current.
     changed: HashSet<ProducerId>,
 }
 
 impl CoordinatorState {
-    /// Reads the transaction logs that have grown beyond the cut.
+    /// Reads the transaction state logs that have grown since the snapshot time.
     pub fn read(logs: &[PinnedLog], tails: &[Tail]) -> Result<Self, AttemptError> {
         let wanted: HashSet<ProducerId> =
             tails.iter().flat_map(|tail| tail.open.keys().copied()).collect();
@@ -48,7 +49,7 @@ impl CoordinatorState {
         is_late: bool,
         wanted: &HashSet<ProducerId>,
     ) {
-        // The producer id follows the version; most records need not be decoded.
+        // The producer id directly follows the version, so most records need not be decoded.
         let id = value.and_then(|value| value.get(2..)?.first_chunk().copied());
         let id = id.map(|id| ProducerId::new(i64::from_be_bytes(id)));
         let Some(id) = id.filter(|id| wanted.contains(id)) else { return };
@@ -60,7 +61,8 @@ impl CoordinatorState {
         }
     }
 
-    /// The first batch of a transaction that began, or added this partition, after the cut.
+    /// The first batch of a transaction that started, or added this partition, after the snapshot
+    /// time.
     pub fn first_unknown_batch(
         &self,
         log: &PinnedLog,
@@ -83,8 +85,8 @@ impl CoordinatorState {
     }
 }
 
-/// Whether the coordinator will end the open batches as they should end; `None` if the logs do not
-/// tell.
+/// Whether the open batches belong to the transaction that the coordinator knows, so that it will
+/// complete them correctly. `None` if the logs are inconclusive.
 fn includes(
     known: &Transaction,
     partition: &TopicPartition,
@@ -98,20 +100,20 @@ fn includes(
     }
     match (known.state, known.version) {
         (S::Empty | S::CompleteCommit | S::CompleteAbort | S::Dead, _) => Some(false),
-        // The decision has raised the epoch, which the next transaction uses.
+        // The decision bumped the epoch, and the next transaction uses the new epoch.
         (S::PrepareCommit | S::PrepareAbort, TransactionVersion::V2) => Some(open.epoch < epoch),
         (S::Ongoing | S::PrepareEpochFence | S::PrepareAbort, _) => Some(true),
         (S::PrepareCommit, TransactionVersion::V1) => precedes_marker(known, open, tail),
     }
 }
 
-/// In version 1 consecutive transactions share an epoch, so only times tell whether the batches
-/// come before the marker of the committed transaction or after it.
+/// In transaction version 1 consecutive transactions share an epoch, so only timestamps show
+/// whether the batches precede or follow the marker of the committed transaction.
 fn precedes_marker(known: &Transaction, open: &OpenTransaction, tail: &Tail) -> Option<bool> {
     let decided = known.last_update;
     match open.previous_marker {
         Some(marker) if marker < decided => Some(true),
-        // The marker of the transaction before is not later than the start of this one.
+        // The marker of the previous transaction is not later than the start of this one.
         Some(marker) => (marker > known.start).then_some(false),
         None if tail.begun.contains(&decided) => None,
         // All records of a committed transaction precede its decision, and its marker follows it.

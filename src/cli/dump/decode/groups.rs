@@ -1,4 +1,5 @@
-//! `__consumer_offsets` and `__share_group_state` (Kafka's `group-coordinator` and `share-coordinator` messages).
+//! `__consumer_offsets` and `__share_group_state` (Kafka's `group-coordinator` and
+//! `share-coordinator` messages).
 
 use super::schema::{Field, Kind, field};
 use super::{Decoded, RecordType, decoded_with};
@@ -213,7 +214,7 @@ pub(super) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
     decoded_with(TYPES, key, value, |key, value| records::decode(key, value).map(drop))
 }
 
-/// The engine does not read these.
+/// The broker does not read share group state, so it has no decoder to check these records with.
 pub(super) fn decode_share_state(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
     decoded_with(SHARE_STATE_TYPES, key, value, |_, _| Ok::<(), InvalidRecord>(()))
 }

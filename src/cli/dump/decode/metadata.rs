@@ -1,4 +1,5 @@
-//! Records of the metadata log and its snapshots (Kafka's `metadata` messages), and control records of every log.
+//! Schemas of the records in the metadata log and its snapshots (Kafka's `metadata` messages), and
+//! of the control records in any log.
 
 use serde_json::{Value, json};
 
@@ -7,7 +8,7 @@ use super::schema::{self, Field, Kind, Secrets, field};
 use crate::metadata::records::Versioned;
 use crate::types::wire::{StructReader, WireError};
 
-/// Number, name and fields of each type.
+/// The type id, name and fields of each metadata record.
 const TYPES: &[(u32, &str, &[Field])] = &[
     (0, "REGISTER_BROKER_RECORD", REGISTER_BROKER),
     (1, "UNREGISTER_BROKER_RECORD", BROKER),
@@ -177,7 +178,7 @@ const REGISTER_CONTROLLER: &[Field] = &[
     field("features", Kind::Array(&Kind::Struct(FEATURE))),
 ];
 
-/// Number, name and fields of each control record whose value is a message with its version in front.
+/// The type id, name and fields of each control record. Its value starts with a version.
 const CONTROL_TYPES: &[(i16, &str, &[Field])] = &[
     (0, "ABORT", &[field("coordinatorEpoch", Kind::I32)]),
     (1, "COMMIT", &[field("coordinatorEpoch", Kind::I32)]),
@@ -210,12 +211,12 @@ const VOTER_ENDPOINT: &[Field] =
 const VERSIONS: &[Field] =
     &[field("minSupportedVersion", Kind::I16), field("maxSupportedVersion", Kind::I16)];
 
-/// The last type whose value has no tagged fields: a transaction's marker.
+/// The highest control record type that is a transaction marker. Markers have no tagged fields.
 const LAST_MARKER: i16 = 1;
 
 pub(super) fn decode(value: Option<&[u8]>, secrets: Secrets) -> Decoded {
     let Some(value) = value else {
-        let damage = Some("a record without a value".to_owned());
+        let damage = Some("the record has no value".to_owned());
         return Decoded { key: None, value: None, damage };
     };
     let damage = Versioned::decode(value).err().map(|error| error.to_string());

@@ -1,8 +1,10 @@
-//! What the records of the internal topics and of the metadata log say, under the names of Kafka's message definitions.
+//! Decodes the records of the internal topics and the metadata log, using the field names of
+//! Kafka's message definitions.
 //!
-//! The engine's own decoders keep what the engine needs; here every field is shown, also of records that the engine keeps
-//! as bytes or skips (share groups, tokens, quotas), so each type has its fields in a table ([`schema`]). Whether the engine
-//! can read a record is asked of the engine's decoders, and said if it cannot.
+//! The broker's decoders keep only what the broker needs. `dump` shows every field, even of records
+//! that the broker stores opaquely or skips (share groups, delegation tokens, quotas), so each
+//! record type has a table of its fields ([`schema`]). Each record is also passed to the broker's
+//! decoder, and a failure there is reported as a problem.
 
 mod groups;
 mod metadata;
@@ -18,12 +20,12 @@ use self::schema::{Field, Secrets};
 use crate::storage::DirectoryName;
 use crate::types::wire::{StructReader, WireError};
 
-/// What the records of a log are.
+/// How to decode the records of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Decoding {
-    /// By the name of the directory
+    /// Choose by the name of the partition directory
     Auto,
-    /// Keys and values of a topic: shown as they are
+    /// Do not decode keys and values
     None,
     /// __consumer_offsets
     Offsets,
@@ -51,15 +53,15 @@ impl Decoding {
     }
 }
 
-/// What a record says, or why that is not known.
+/// A decoded record. The key or value is `None` if it could not be decoded.
 pub(super) struct Decoded {
     pub key: Option<Value>,
     pub value: Option<Value>,
-    /// The engine's complaint.
+    /// The decoding error, if any.
     pub damage: Option<String>,
 }
 
-/// A record of a log of this kind; `None` if its keys and values are not to be decoded.
+/// Decodes a record; `None` if `decoding` leaves keys and values as they are.
 pub(super) fn record(
     decoding: Decoding,
     key: Option<&[u8]>,
@@ -76,22 +78,23 @@ pub(super) fn record(
     }
 }
 
-/// A record of a control batch: its type, and what it says.
+/// Decodes a control record into its type name and fields.
 pub(super) fn control(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<(&'static str, Value)> {
     metadata::decode_control(key?, value?)
 }
 
-/// A type of record of a coordinator.
+/// The schema of a coordinator record type.
 struct RecordType {
     number: i16,
     key: &'static [Field],
     value: &'static [Field],
-    /// Newest version of the value that the table knows, and the first that is flexible.
+    /// The highest value version in the table.
     newest: i16,
     first_flexible: i16,
 }
 
-/// Key and value of a coordinator's record by its type; `None` for a type that the table does not have.
+/// Decodes the key and value of a coordinator record; `None` if the table lacks its type or
+/// version.
 fn coordinator_record(
     types: &'static [RecordType],
     key: &[u8],
@@ -107,7 +110,7 @@ fn coordinator_record(
     if !(0..=kind.newest).contains(&version) {
         return Ok(None);
     }
-    // The version was just read.
+    // Skip the version, which was read above.
     let body = &value[size_of::<i16>()..];
     let is_flexible = version >= kind.first_flexible;
     let mut reader =
@@ -116,7 +119,7 @@ fn coordinator_record(
     Ok(Some((key, json!({ "version": version.to_string(), "data": fields }))))
 }
 
-/// The same with the verdict of the engine.
+/// Like [`coordinator_record`], and also checks the record with the broker's decoder.
 fn decoded_with<E: ToString>(
     types: &'static [RecordType],
     key: Option<&[u8]>,
@@ -124,7 +127,7 @@ fn decoded_with<E: ToString>(
     engine: impl FnOnce(&[u8], Option<&[u8]>) -> Result<(), E>,
 ) -> Decoded {
     let Some(key) = key else {
-        let damage = Some("a record without a key".to_owned());
+        let damage = Some("the record has no key".to_owned());
         return Decoded { key: None, value: None, damage };
     };
     let shown = coordinator_record(types, key, value);

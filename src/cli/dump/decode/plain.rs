@@ -1,22 +1,23 @@
-//! Keys and values that producers wrote: bytes, which only who wrote them knows to read.
+//! Displays the keys and values of ordinary topics, whose format only their producers know.
 
 use clap::ValueEnum;
 
 use crate::cli::dump::entry::Entry;
 
-/// What keys, or values, of a topic are.
+/// How to display keys or values that are not decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli::dump) enum Plain {
-    /// Text where it is UTF-8, else bytes
+    /// Text if valid UTF-8, otherwise escaped bytes
     Text,
-    /// Numbers of four bytes, as Kafka's `IntegerSerializer` writes them
+    /// 32-bit integer, as written by Kafka's `IntegerSerializer`
     Int,
-    /// Numbers of eight bytes, as Kafka's `LongSerializer` writes them
+    /// 64-bit integer, as written by Kafka's `LongSerializer`
     Long,
 }
 
 impl Plain {
-    /// Adds a key or value to a line; what is no such number is shown as text or bytes.
+    /// Adds a key or value to an entry. One with the wrong length for an integer is shown as text
+    /// or bytes.
     pub fn show(self, entry: Entry, name: &'static str, bytes: Option<&[u8]>) -> Entry {
         match bytes.and_then(|bytes| self.number(bytes)) {
             Some(number) => entry.with(name, number),

@@ -1,4 +1,4 @@
-//! Tables of fields, and the reading of bytes by them: the part of Kafka's message definitions that records use.
+//! A table-driven decoder for the subset of Kafka's message definitions that records use.
 
 use serde_json::{Map, Number, Value};
 
@@ -6,14 +6,14 @@ use crate::cli::dump::entry::base64;
 use crate::coordinator::transactions::TransactionState;
 use crate::types::wire::{StructReader, TagUse, WireError};
 
-/// Whether fields of the kind [`Kind::Secret`] are shown.
+/// Whether [`Kind::Secret`] fields are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Secrets {
     Shown,
     Hidden,
 }
 
-/// One field: its name in Kafka's definition, its type, and the versions that have it.
+/// A field: its name in Kafka's definition, its type, and the versions that have it.
 #[derive(Debug)]
 pub(super) struct Field {
     name: &'static str,
@@ -23,7 +23,7 @@ pub(super) struct Field {
     tag: Option<u32>,
 }
 
-/// Type of a field.
+/// The type of a field.
 #[derive(Debug)]
 pub(super) enum Kind {
     Bool,
@@ -37,21 +37,21 @@ pub(super) enum Kind {
     NullableText,
     Bytes,
     NullableBytes,
-    /// Bytes that may stand for a password.
+    /// Credential bytes, hidden by default.
     Secret,
     Uuid,
     Array(&'static Kind),
     NullableArray(&'static Kind),
     Struct(&'static [Field]),
-    /// A byte or a varint says whether it is there.
+    /// A struct preceded by a presence marker (a byte or a varint).
     NullableStruct(&'static [Field]),
-    /// A byte that stands for a state of transactions.
+    /// A byte that encodes a transaction state.
     TransactionState,
-    /// Bytes that are a message of an older protocol: its version, then these fields in the inflexible encoding.
+    /// Bytes that embed a message: its version, then these fields in the non-flexible encoding.
     Message(&'static [Field]),
 }
 
-/// A field of all versions.
+/// A field that is present in all versions.
 pub(super) const fn field(name: &'static str, kind: Kind) -> Field {
     Field { name, kind, since: 0, until: i16::MAX, tag: None }
 }
@@ -61,12 +61,12 @@ impl Field {
         Self { since: version, ..self }
     }
 
-    /// The last version that has it.
+    /// Sets the last version that has the field.
     pub const fn until(self, version: i16) -> Self {
         Self { until: version, ..self }
     }
 
-    /// A tagged field: shown where it is there.
+    /// Marks a tagged field, which is shown only if present.
     pub const fn tagged(self, tag: u32) -> Self {
         Self { tag: Some(tag), ..self }
     }
@@ -76,7 +76,7 @@ impl Field {
     }
 }
 
-/// Reads a struct and its tagged fields. Tagged fields that the table lacks are left out.
+/// Reads a struct with its tagged fields. Tagged fields that are not in the table are skipped.
 pub(super) fn read(
     fields: &'static [Field],
     version: i16,
@@ -137,7 +137,7 @@ fn value(
     })
 }
 
-/// JSON knows no infinity.
+/// JSON has no infinity or NaN, so those become strings.
 fn real(value: f64) -> Value {
     Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }
@@ -147,7 +147,7 @@ fn state(id: i8) -> Value {
     known.map_or(id.into(), |state| state.name().into())
 }
 
-/// Bytes that a client made up are shown as they are.
+/// The bytes come from a client and may be malformed; in that case they are shown as base64.
 fn message(fields: &'static [Field], bytes: &[u8], secrets: Secrets) -> Value {
     let mut r = StructReader::inflexible(bytes);
     let whole = r.i16().and_then(|version| read(fields, version.max(0), &mut r, secrets));

@@ -1,6 +1,7 @@
-//! The indexes beside a `.log`: their entries, and whether they agree with the log.
+//! Dumps the index files of a segment and verifies them against its `.log` file.
 //!
-//! Entries and batches are in the same order, so one walk over both is enough, however large they are.
+//! Index entries and batches are in the same order, so a single pass over both files is enough,
+//! whatever their size.
 
 mod offsets;
 mod times;
@@ -21,28 +22,31 @@ use crate::log::format::aborted_index::{self, ENTRY_LEN};
 use crate::log::format::entries;
 use crate::types::{Offset, Timestamp};
 
-/// An index of aborted transactions above this is not one: it would be 30 million transactions in a segment.
+/// A larger file is not a plausible transaction index: it would list 30 million aborted
+/// transactions in one segment.
 const ABORTED_BYTES_MAX: u64 = 1 << 30;
 
-/// One of the two indexes whose entries point into the log in its order. It knows the entry before.
+/// The offset index or the time index. An implementation remembers the previous entry in order to
+/// check the next.
 pub(super) trait IndexKind<const LEN: usize>: Sized {
     type Entry: entries::Entry<LEN> + Copy;
 
-    /// What the file is called.
+    /// The name of the file type in the output.
     const NAME: &'static str;
 
-    /// Nothing was read yet of the index of the segment with this base; without a log its entries are compared with each other
-    /// alone.
+    /// Starts reading the index of the segment with base offset `base`. Without a log, entries are
+    /// only compared with each other.
     fn begin(base: Offset, log: Option<BesideLog>) -> Self;
 
-    /// Can zeros be an entry in a file of this length? Else they are what Kafka reserves.
+    /// Whether an all-zero entry is valid in a file of this length. Otherwise it is preallocated
+    /// space.
     fn may_be_zero(file_bytes: u64) -> bool;
 
     fn offset(entry: Self::Entry) -> Offset;
 
     fn show(entry: Self::Entry) -> Entry;
 
-    /// Says what is wrong with the next entry, which begins at `at`.
+    /// Reports any problem with the next entry, which starts at byte `at`.
     fn check(
         &mut self,
         at: u64,
@@ -51,7 +55,7 @@ pub(super) trait IndexKind<const LEN: usize>: Sized {
     ) -> Result<(), DumpError>;
 }
 
-/// Shows an index, and checks it against the log beside it if that is asked for.
+/// Dumps an index and, with `--verify`, checks it against its segment.
 pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
     files: &dyn FileSystem,
     arguments: &DumpArguments,
@@ -65,7 +69,7 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
     let range = arguments.offsets.unwrap_or(OffsetRange::ALL);
     let log = if arguments.verify { BesideLog::open(files, &found.path)? } else { None };
     if arguments.verify && log.is_none() {
-        output.problem(None, "there is no log beside it")?;
+        output.problem(None, "the index has no matching .log file")?;
     }
     let mut kind = K::begin(base, log);
     while let Some((at, raw)) = entries.next().map_err(DumpError::Read)? {
@@ -80,11 +84,12 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
     }
     match entries.torn_bytes() {
         0 => Ok(()),
-        torn => Ok(output.problem(None, &format!("{torn} bytes behind the last entry are none"))?),
+        torn => Ok(output
+            .problem(None, &format!("incomplete entry of {torn} bytes at the end of the index"))?),
     }
 }
 
-/// What an index points at.
+/// The properties of a batch that index entries refer to.
 #[derive(Clone, Copy, Debug)]
 struct BatchSeen {
     position: u64,
@@ -92,15 +97,15 @@ struct BatchSeen {
     max_timestamp: Timestamp,
 }
 
-/// The batches of the log that an index belongs to, by their headers.
+/// A cursor over the batch headers of the segment that an index belongs to.
 pub(super) struct BesideLog {
     walk: Walk,
-    /// The batch that the walk stands at.
+    /// The batch at the cursor; `None` at the end.
     current: Option<BatchSeen>,
 }
 
 impl BesideLog {
-    /// `None` if there is no log.
+    /// Returns `None` if the segment has no `.log` file.
     fn open(files: &dyn FileSystem, index: &Path) -> Result<Option<Self>, DumpError> {
         let path = log_of(index);
         if files.stat(&path).map_err(DumpError::Read)?.is_none() {
@@ -128,7 +133,7 @@ impl BesideLog {
     }
 }
 
-/// The log beside an index, also of one that waits to be swapped in or deleted.
+/// The path of the `.log` file for an index, keeping a suffix such as `.swap` or `.deleted`.
 fn log_of(index: &Path) -> PathBuf {
     let name = index.file_name().unwrap_or_default().to_string_lossy();
     let log = ["timeindex", "txnindex", "index"]
@@ -145,12 +150,15 @@ fn head(what: &str, base: Offset, bytes: u64) -> Entry {
     Entry::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes)
 }
 
-/// Zeros that Kafka reserves behind the entries of an index in use.
+/// Reports the zeros that Kafka preallocates after the entries of an active segment's index.
 fn preallocated(from: u64, bytes: u64, output: &mut Output<'_>) -> io::Result<()> {
-    output.note(&format!("the {} bytes from {from} on are reserved: no entries", bytes - from))
+    output.note(&format!(
+        "{} bytes from position {from} are preallocated and hold no entries",
+        bytes - from
+    ))
 }
 
-/// A `.txnindex`: its entries, which the engine's decoder checks.
+/// Dumps a `.txnindex` file and validates it with the broker's decoder.
 pub(super) fn aborted(
     files: &dyn FileSystem,
     found: &Found,
@@ -161,13 +169,13 @@ pub(super) fn aborted(
     let len = file.len().map_err(DumpError::Read)?;
     output.head(head("aborted transactions", base, len))?;
     if len > ABORTED_BYTES_MAX {
-        return Ok(output.problem(None, "it is too large for an index of aborted transactions")?);
+        return Ok(output.problem(None, "the file is too large to be a transaction index")?);
     }
     let bytes = file.read_all().map_err(DumpError::Read)?;
     let whole = bytes.len() - bytes.len() % ENTRY_LEN;
     let (entries, damage) = match aborted_index::decode(&bytes, base) {
         Ok(entries) => (entries, None),
-        // Each entry alone can be read, unless its version is unknown.
+        // Decode the entries one by one, skipping those with an unknown version.
         Err(damage) => {
             let single = |raw: &[u8]| aborted_index::decode(raw, Offset::new(i64::MIN)).ok();
             let single = bytes[..whole].chunks(ENTRY_LEN).filter_map(single).flatten();

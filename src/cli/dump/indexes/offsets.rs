@@ -1,4 +1,4 @@
-//! `.index`: last offset of a batch and where it begins.
+//! The offset index (`.index`), which maps the last offset of a batch to its position.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use crate::cli::dump::output::Output;
 use crate::log::format::offset_index::{ENTRY_LEN, OffsetEntry};
 use crate::types::Offset;
 
-/// The entry before, and the log.
+/// Checks each entry against the previous entry and the segment.
 pub(in crate::cli::dump) struct OffsetIndex {
     before: OffsetEntry,
     log: Option<BesideLog>,
@@ -62,14 +62,14 @@ fn check_order(
         return Ok(true);
     }
     let text = format!(
-        "offset {} at {} follows offset {} at {}",
+        "entries out of order: offset {} at {} follows offset {} at {}",
         entry.offset, entry.position, before.offset, before.position
     );
     output.problem(Some(at), &text)?;
     Ok(false)
 }
 
-/// Kafka's check: the batch at the position ends with the offset.
+/// As in Kafka, the batch at the indexed position must end with the indexed offset.
 fn check(
     at: u64,
     entry: OffsetEntry,
@@ -85,11 +85,12 @@ fn check(
             return Ok(());
         }
         Some(batch) if batch.position == position => {
-            format!("where the log has a batch that ends with {}", batch.last_offset)
+            format!("where the batch ends at offset {}", batch.last_offset)
         }
-        Some(_) => "where no batch of the log begins".to_owned(),
-        None => format!("behind the last batch of the log, which has {} bytes", log.walk.end()),
+        Some(_) => "which is not the start of a batch".to_owned(),
+        None => format!("past the last batch of the {}-byte segment", log.walk.end()),
     };
-    let text = format!("an entry for offset {} points at {position}, {what}", entry.offset);
+    let text =
+        format!("the entry for offset {} points to position {position}, {what}", entry.offset);
     Ok(output.problem(Some(at), &text)?)
 }

@@ -1,4 +1,5 @@
-//! `.timeindex`: largest timestamp so far, and the last offset of the batch that first reached it.
+//! The time index (`.timeindex`), which maps the largest timestamp so far to the last offset of the
+//! first batch that reached it.
 
 use std::io;
 
@@ -9,7 +10,8 @@ use crate::cli::dump::output::Output;
 use crate::log::format::time_index::{ENTRY_LEN, TimeEntry};
 use crate::types::{Offset, Timestamp};
 
-/// The entry before, the log, and the largest timestamp of what the walk has passed.
+/// Checks each entry against the previous entry, the segment, and the largest timestamp of the
+/// batches before it.
 pub(in crate::cli::dump) struct TimeIndex {
     before: TimeEntry,
     log: Option<BesideLog>,
@@ -26,7 +28,7 @@ impl IndexKind<ENTRY_LEN> for TimeIndex {
         Self { before, log, largest: Timestamp::NONE }
     }
 
-    /// A single entry of zeros is one: a record of 1970.
+    /// A single all-zero entry is valid: a record with timestamp 0.
     fn may_be_zero(file_bytes: u64) -> bool {
         file_bytes <= ENTRY_LEN as u64
     }
@@ -55,8 +57,8 @@ impl IndexKind<ENTRY_LEN> for TimeIndex {
 }
 
 impl TimeIndex {
-    /// Kafka's check: a batch ends with the offset and has the timestamp. And one more, which time searches rely on: nothing
-    /// before it is newer.
+    /// As in Kafka, a batch must end with the indexed offset and have the indexed timestamp. In
+    /// addition no earlier batch may have a larger timestamp, which lookups by timestamp rely on.
     fn check_with_log(
         &mut self,
         at: u64,
@@ -70,19 +72,19 @@ impl TimeIndex {
         }
         let what = match log.current {
             Some(batch) if batch.last_offset != entry.offset => {
-                "with which no batch of the log ends".to_owned()
+                "which is not the last offset of a batch".to_owned()
             }
             Some(batch) if batch.max_timestamp != entry.timestamp => {
-                format!("where the batch of the log has {}", batch.max_timestamp)
+                format!("but that batch has timestamp {}", batch.max_timestamp)
             }
             Some(_) if self.largest > entry.timestamp => {
-                format!("but a record before it has {}", self.largest)
+                format!("but an earlier record has timestamp {}", self.largest)
             }
             Some(_) => return Ok(()),
-            None => "which lies behind the last batch of the log".to_owned(),
+            None => "which is past the last batch of the segment".to_owned(),
         };
         let text =
-            format!("timestamp {} is entered for offset {}, {what}", entry.timestamp, entry.offset);
+            format!("timestamp {} is indexed at offset {}, {what}", entry.timestamp, entry.offset);
         Ok(output.problem(Some(at), &text)?)
     }
 }
@@ -97,7 +99,7 @@ fn check_order(
         return Ok(true);
     }
     let text = format!(
-        "timestamp {} up to offset {} follows timestamp {} up to offset {}",
+        "entries out of order: timestamp {} at offset {} follows timestamp {} at offset {}",
         entry.timestamp, entry.offset, before.timestamp, before.offset
     );
     output.problem(Some(at), &text)?;

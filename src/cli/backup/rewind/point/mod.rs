@@ -1,15 +1,17 @@
-//! Where a log ended at a point in time.
+//! Finds the end of a log at a point in time.
 //!
-//! A log is in the order of its appends, so what was there at the point is a part from its start on. Where that ends, batches
-//! say with more or less authority:
+//! A log is in append order, so its contents at the restore point are a prefix. The evidence for
+//! where that prefix ends, strongest first:
 //!
-//! - What a broker stamped (LogAppendTime, markers of transactions, everything in the logs of coordinators) says when it was
-//!   appended. The part ends before the first of them that is from after the point, and not before the last from before it.
-//! - A record that a group had committed by then, or whose transaction was decided by then, was there.
-//! - Between these bounds there are only the clocks of producers. The part ends where the fewest records contradict it: those in it
-//!   with a later time, and those behind it with an earlier one. With true clocks there are none; the others are counted.
+//! - Broker timestamps (`LogAppendTime`, transaction markers, everything in a coordinator log) are
+//!   append times. The prefix ends before the first such batch after the restore point, and
+//!   includes the last one before it.
+//! - A record existed if a group had committed past it or its transaction was decided.
+//! - Between these bounds only producer timestamps are available. The prefix ends where the fewest
+//!   records contradict it: kept records with a later timestamp, and discarded records with an
+//!   earlier one. With accurate clocks there are none; otherwise they are counted and reported.
 //!
-//! The time of a batch is that of its newest record.
+//! The timestamp of a batch is the largest timestamp of its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,61 +24,63 @@ use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 #[cfg(test)]
 mod tests;
 
-/// What is known of one log beside what is in it.
+/// What is known about a log apart from its contents.
 #[derive(Debug)]
 pub(in crate::cli::backup) struct Knowledge<'a> {
     pub at: Timestamp,
-    /// Only the broker writes to it.
+    /// Whether this is a coordinator log, which only the broker writes to.
     pub is_coordinators: bool,
-    /// Groups had committed up to here at the point.
+    /// The highest offset that any group had committed at the restore point.
     pub committed: Offset,
-    /// Producers whose transactions were decided at the point, and not all markers written.
+    /// Producers whose transaction was decided but not yet complete at the restore point.
     pub decided: Option<&'a BTreeMap<ProducerId, Decision>>,
 }
 
-/// What became of a transaction.
+/// A transaction in the `PrepareCommit` or `PrepareAbort` state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli::backup) struct Decision {
     pub epoch: ProducerEpoch,
-    /// Its markers are not older.
+    /// The time of the decision. The transaction markers are not older.
     pub at: Timestamp,
 }
 
-/// The clock of the broker went back over the point, so that it names two moments.
+/// The broker's clock was set back across the restore point, which makes the point ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli::backup) struct ClockSetBack {
     pub before: Timestamp,
     pub after: Timestamp,
 }
 
-/// Where a log ends.
+/// Where to truncate a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli::backup) struct End {
-    /// `None` is the start of the log.
+    /// The end of the last kept batch; `None` if no batch is kept.
     pub place: Option<Place>,
-    /// Records behind it.
+    /// The number of discarded records.
     pub left_out: u64,
-    /// Of these, with a time before the point that nothing refutes.
+    /// Discarded records with a timestamp before the restore point that no stronger evidence
+    /// refutes.
     pub left_out_earlier: u64,
-    /// Records before it with a time after the point that nothing refutes.
+    /// Kept records with a timestamp after the restore point that no stronger evidence refutes.
     pub kept_later: u64,
 }
 
-/// Looks at the batches of a log in their order.
+/// Finds the truncation point from the batches of a log, which it is given in order.
 #[derive(Debug)]
 pub(in crate::cli::backup) struct EndFinder<'a> {
     known: Knowledge<'a>,
-    /// Producers whose decided transaction has its marker: what follows is of the next one.
+    /// Producers whose decided transaction already has its marker. Their later batches belong to
+    /// the next transaction.
     marked: BTreeSet<ProducerId>,
-    /// Records from before the point less those from after it, so far.
+    /// The records so far with a timestamp before the restore point, minus those with one after it.
     score: i64,
     all: u64,
     earlier: u64,
     later: u64,
-    /// Of those, refuted.
+    /// The part of `later` that is proven to have existed at the restore point.
     later_proven: u64,
     best: Best,
-    /// The first time from after the point that can be trusted.
+    /// The first broker timestamp after the restore point.
     closed: Option<Timestamp>,
 }
 
@@ -104,7 +108,7 @@ impl<'a> EndFinder<'a> {
         }
     }
 
-    /// The next batch, which ends at `place`.
+    /// Processes the next batch, which ends at `position`.
     pub fn see(&mut self, place: Place, batch: &StoredBatch<'_>) -> Result<(), ClockSetBack> {
         let (time, at) = (batch.max_timestamp(), self.known.at);
         let records = batch.header().map_or(1, |header| header.records_count.max(0).unsigned_abs());
@@ -130,7 +134,7 @@ impl<'a> EndFinder<'a> {
         if is_proven {
             self.later_proven = self.later;
         }
-        // Batches without records, or without a time, go with the one before them.
+        // A batch without records or without a timestamp is kept if the batch before it is.
         let follows = self.score == self.best.score && self.later == self.best.later;
         if is_proven || follows || self.score > self.best.score {
             let Self { score, all, earlier, later, .. } = *self;
@@ -149,7 +153,7 @@ impl<'a> EndFinder<'a> {
         }
     }
 
-    /// By a broker.
+    /// Whether the timestamp of the batch was set by a broker.
     fn is_stamped(&self, batch: &StoredBatch<'_>) -> bool {
         self.known.is_coordinators
             || batch.header().is_some_and(|header| {

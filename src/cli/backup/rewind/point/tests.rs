@@ -17,7 +17,7 @@ fn known() -> Knowledge<'static> {
     }
 }
 
-/// Batches of `records` records with a time from the point on.
+/// A batch of `records` records whose timestamp is `after` milliseconds after the restore point.
 fn batch(records: usize, after: i64, template: BatchTemplate) -> Vec<u8> {
     let mut builder = BatchBuilder::new(template);
     for _ in 0..records {
@@ -55,7 +55,7 @@ fn marker(after: i64) -> Vec<u8> {
     build_marker(&marker, Timestamp::new(AT + after)).expect("memory")
 }
 
-/// How many batches are left, and the end.
+/// The number of batches that are kept, and the truncation.
 fn end(known: Knowledge<'_>, batches: &[Vec<u8>]) -> Result<(usize, End), ClockSetBack> {
     let mut finder = EndFinder::new(known);
     let (mut position, mut next, mut ends) = (0, Offset::ZERO, Vec::new());
@@ -105,12 +105,16 @@ fn old_times_written_later_keep_nothing_else() {
 
 #[test]
 fn a_brokers_time_decides_whatever_producers_say() {
-    // Everything before a marker of before, and nothing behind one of after.
+    // Everything before an earlier marker is kept, and nothing after a later one.
     keeps(known(), &[plain(50, 99), marker(0), plain(1, 1)], 2);
     keeps(known(), &[plain(1, -1), marker(1), plain(50, -99)], 1);
     keeps(known(), &[plain(50, 99), stamped(0), stamped(1), plain(50, -99)], 2);
     let end = keeps(known(), &[plain(50, 99), marker(0), marker(1), plain(50, -99)], 2);
-    assert_eq!((end.left_out_earlier, end.kept_later), (0, 0), "there is no doubt: {end:?}");
+    assert_eq!(
+        (end.left_out_earlier, end.kept_later),
+        (0, 0),
+        "no timestamp is in conflict: {end:?}"
+    );
 }
 
 #[test]
@@ -118,7 +122,7 @@ fn what_groups_had_committed_was_there() {
     let committed = Offset::new(3);
     let batches = [plain(2, -9), plain(1, 5), plain(1, 6)];
     let end = keeps(Knowledge { committed, ..known() }, &batches, 2);
-    assert_eq!(end.kept_later, 0, "it is proven");
+    assert_eq!(end.kept_later, 0, "the committed offset proves that the record existed");
 }
 
 #[test]
@@ -128,10 +132,10 @@ fn records_of_a_decided_transaction_were_there() {
     let batches = [plain(1, -9), plain(1, 4), transactional(5), plain(1, 6), marker(1)];
     keeps(Knowledge { decided: Some(&decided), ..known() }, &batches, 3);
     keeps(known(), &batches, 1);
-    // The next transaction of the producer, behind the marker of the decided one.
+    // The producer's next transaction follows the marker of the decided one.
     let batches = [transactional(-5), marker(1), transactional(2), marker(3)];
     keeps(Knowledge { decided: Some(&decided), ..known() }, &batches, 1);
-    // The same where that marker is from before the point: the next one was not there.
+    // The same with that marker before the restore point: the next transaction did not exist yet.
     let batches = [transactional(-5), marker(-1), transactional(2), marker(3)];
     keeps(Knowledge { decided: Some(&decided), ..known() }, &batches, 2);
 }
@@ -148,7 +152,7 @@ fn a_coordinators_clock_that_was_set_back_over_the_point_is_refused() {
     let coordinators = || Knowledge { is_coordinators: true, ..known() };
     let step = end(coordinators(), &[plain(1, -1), plain(1, 60_000), plain(1, -1)]);
     let (before, after) = (Timestamp::new(AT + 60_000), Timestamp::new(AT - 1));
-    assert_eq!(step.expect_err("two moments"), ClockSetBack { before, after });
+    assert_eq!(step.expect_err("the restore point is ambiguous"), ClockSetBack { before, after });
     keeps(coordinators(), &[plain(1, -1), plain(1, 5), plain(1, -1)], 1);
     keeps(coordinators(), &[plain(1, 60_000), plain(1, 5)], 0);
 }
