@@ -15,6 +15,7 @@ use super::files::{
     Cached, DirEntry, DiskSpace, EntryKind, File, FileLock, FileStat, FileSystem, LockError,
     OpenMode,
 };
+use super::mapped::MappedFile;
 use crate::types::Timestamp;
 
 /// Files of the operating system.
@@ -83,7 +84,7 @@ impl FileSystem for Disk {
             .open(path)
             .map_err(to_error)?;
         match take_record_lock(&file) {
-            Ok(()) => Ok(Box::new(DiskLock { _file: file })),
+            Ok(()) => Ok(Box::new(DiskLock { file })),
             Err(e) if matches!(e.raw_os_error(), Some(libc::EAGAIN | libc::EACCES)) => {
                 Err(LockError::Held { path: path.to_owned(), pid: record_lock_holder(&file) })
             }
@@ -211,10 +212,21 @@ fn cached_pages(file: &fs::File, position: u64, len: u64) -> io::Result<Option<u
 
 #[derive(Debug)]
 struct DiskLock {
-    _file: fs::File,
+    file: fs::File,
 }
 
 impl FileLock for DiskLock {}
+
+impl Drop for DiskLock {
+    /// Closing the descriptor is not enough: a child process between `fork` and `exec` shares the
+    /// open file description, and would keep the lock held.
+    fn drop(&mut self) {
+        let unlock = libc::flock { l_type: libc::F_UNLCK as libc::c_short, ..whole_file_lock() };
+        // SAFETY: the descriptor is open and `unlock` outlives the call. If the call fails, closing
+        // the descriptor still releases the lock.
+        unsafe { libc::fcntl(self.file.as_raw_fd(), libc::F_OFD_SETLK, &unlock) };
+    }
+}
 
 #[derive(Debug)]
 struct DiskFile(fs::File);
@@ -272,6 +284,10 @@ impl File for DiskFile {
 
     fn drop_cache(&self) -> io::Result<()> {
         Ok(rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?)
+    }
+
+    fn map(&self, len_min: u64) -> Option<MappedFile> {
+        MappedFile::new(&self.0, len_min)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -396,5 +412,15 @@ mod tests {
         assert_eq!(file.cached(4_095, 2).expect("open"), Cached::All);
         assert_eq!(file.cached(5_000, 0).expect("open"), Cached::All);
         assert_eq!(file.cached(9_999, 100_000).expect("open"), Cached::Part);
+    }
+
+    #[test]
+    fn dropping_a_lock_releases_it_while_a_duplicate_descriptor_is_open() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        take_record_lock(file.as_file()).unwrap();
+        let lock = DiskLock { file: file.as_file().try_clone().unwrap() };
+        assert!(matches!(Disk.probe_lock(file.path()), Err(LockError::Held { .. })));
+        drop(lock);
+        assert!(Disk.probe_lock(file.path()).is_ok());
     }
 }

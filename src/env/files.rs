@@ -7,6 +7,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::mapped::MappedFile;
 use crate::types::Timestamp;
 
 /// How a file is opened. Files are always readable and writable; positions are the caller's (no append mode).
@@ -186,6 +187,13 @@ pub trait File: Send + Sync + Debug {
     /// them clean. Dirty pages stay: sync first.
     fn drop_cache(&self) -> io::Result<()> {
         Ok(())
+    }
+    /// Maps the file's current contents into memory, read-only, if it has at least `len_min` bytes.
+    /// An implementation may decline for any reason, and the caller then uses [`File::read_at`].
+    #[doc(hidden)]
+    fn map(&self, len_min: u64) -> Option<MappedFile> {
+        let _ = len_min;
+        None
     }
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;

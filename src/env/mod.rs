@@ -9,6 +9,7 @@ mod disk;
 mod files;
 mod inputs;
 mod lost_writes;
+mod mapped;
 mod memory;
 mod no_room;
 mod overlay;
@@ -31,6 +32,8 @@ pub use files::{
     OpenMode, write_atomically,
 };
 pub(crate) use inputs::{canonical_host_name, read_to_end, real_path, resolve_host};
+#[doc(hidden)]
+pub use mapped::MappedFile;
 pub use memory::{bound_allocator, give_memory_back, memory_limit};
 pub(crate) use no_room::is_out_of_descriptors;
 pub use no_room::{is_no_room, is_of_a_name};
