@@ -5,6 +5,7 @@
 
 mod codec;
 pub mod compaction;
+mod error;
 pub mod format;
 mod leader_epochs;
 pub mod moving;
@@ -13,6 +14,7 @@ mod read;
 mod recovery;
 pub(crate) mod repair;
 mod segment;
+mod slice;
 mod tail;
 mod validation;
 mod write;
@@ -27,25 +29,27 @@ pub use codec::record;
 pub use codec::scan;
 #[cfg(test)]
 pub(crate) use codec::test_bytes;
+pub use error::{AppendError, OpenError};
 pub(crate) use producer_state::ProducerMemory;
-pub use producer_state::verification::{JoinGuard, StaleEpoch};
+pub use producer_state::verification::StaleEpoch;
 pub use read::entries::{LogEntry, LogEntryKind};
-pub use read::slice::{Part, Slice};
 pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
 };
 pub(crate) use recovery::damage::{DamageRules, Evidence};
-pub use recovery::open::{LogStartCheckpoint, OpenError, OpenLog, StartMode};
+pub use recovery::open::{LogStartCheckpoint, OpenLog, StartMode};
 pub(crate) use recovery::partition_directory::{
     create_empty_segment, remove_log_files, segment_bases, topic_id_in,
 };
 pub use recovery::progress::RecoveryProgress;
 pub(crate) use segment::checked_scan::is_corrupt_batch;
+pub use slice::{Part, Slice};
 pub use tail::pool::TailPool;
+pub use validation::verification_guard::JoinGuard;
 pub use validation::{
     Admission, BatchRejection, BatchRules, CheckedBatch, Origin, begins_transactional, check_batch,
     check_batch_inline, check_form,
 };
-pub use write::append::{AppendError, Appended};
+pub use write::append::Appended;
 pub use write::log::{ActiveProducer, Log, SyncWork};
 pub use write::retention::{Deleted, Removal};

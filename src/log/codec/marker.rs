@@ -6,7 +6,7 @@ use std::io;
 
 use super::batch::{BatchHeader, HEADER_LEN};
 use super::builder::{BatchBuilder, BatchTemplate};
-use crate::log::producer_state::EndMarker;
+use super::cursor::Cursor;
 use crate::types::{Marker, Outcome, Timestamp};
 
 const ABORT: i16 = 0;
@@ -39,45 +39,32 @@ pub(in crate::log) fn read_marker(header: &BatchHeader, batch: &[u8]) -> Option<
     if !header.is_control() || header.records_count < 1 {
         return None;
     }
-    let mut record = Reader(batch.get(HEADER_LEN..)?);
-    record.varint()?; // length
-    record.take(1)?; // attributes
-    record.varint()?; // timestamp delta
-    record.varint()?; // offset delta
-    let key_len = usize::try_from(record.varint()?).ok()?;
-    let key = record.take(key_len)?;
+    let mut record = Cursor::new(batch.get(HEADER_LEN..)?);
+    let _length = record.varint().ok()?;
+    let _attributes = record.i8().ok()?;
+    let _timestamp_delta = record.varlong().ok()?;
+    let _offset_delta = record.varint().ok()?;
+    let key = non_null_field(&mut record)?;
     let outcome = match i16::from_be_bytes(*key.get(2..)?.first_chunk()?) {
         ABORT => Outcome::Abort,
         COMMIT => Outcome::Commit,
         _ => return None,
     };
-    let value_len = usize::try_from(record.varint()?).ok()?;
-    let value = record.take(value_len)?;
+    let value = non_null_field(&mut record)?;
     let coordinator_epoch = i32::from_be_bytes(*value.get(2..)?.first_chunk()?);
     Some(EndMarker { outcome, coordinator_epoch })
 }
 
-struct Reader<'a>(&'a [u8]);
+/// What the record in a control batch of a transaction says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) struct EndMarker {
+    pub(in crate::log) outcome: Outcome,
+    pub(in crate::log) coordinator_epoch: i32,
+}
 
-impl<'a> Reader<'a> {
-    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    /// Zig-zag LEB128 of up to 64 bits.
-    fn varint(&mut self) -> Option<i64> {
-        let mut raw = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            raw |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()));
-            }
-        }
-        None
-    }
+fn non_null_field<'a>(record: &mut Cursor<'a>) -> Option<&'a [u8]> {
+    let len = usize::try_from(record.varint().ok()?).ok()?;
+    record.take(len).ok()
 }
 
 #[cfg(test)]

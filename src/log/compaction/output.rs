@@ -8,10 +8,10 @@ use super::CleanError;
 use super::source::CleaningSource;
 use crate::env::File;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::read::txn_index_rebuild::put_empty_index;
 use crate::log::segment::active::{ActiveSegment, ActiveState, Incoming};
 use crate::log::segment::header_scan::BatchStart;
 use crate::log::segment::index::{EntryCounts, SegmentIndex};
+use crate::log::segment::txn_index::writer::put_empty_index;
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
 use crate::types::{Offset, Timestamp};
 

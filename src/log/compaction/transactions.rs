@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
 
 use crate::log::codec::batch::BatchHeader;
+use crate::log::codec::marker::EndMarker;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::producer_state::EndMarker;
 use crate::types::{Offset, Outcome, ProducerId};
 
 /// The state at one place of the log.

@@ -11,8 +11,7 @@ use crate::env::{File, FileSystem, write_atomically};
 use crate::log::compaction::Pace;
 use crate::log::format::partition_metadata;
 use crate::log::read::view::LogView;
-use crate::log::recovery::complete_swaps::base_of;
-use crate::log::segment::{FileKind, Segment, SegmentFilesRef, file_name};
+use crate::log::segment::{FileKind, Segment, SegmentFilesRef, base_of, file_name};
 use crate::log::write::append::{LEADER_EPOCHS, PARTITION_METADATA};
 use crate::types::{Offset, TopicId};
 

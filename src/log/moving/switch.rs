@@ -9,7 +9,8 @@ use super::{CopyError, LogCopy};
 use crate::log::compaction::{Pace, Stop};
 use crate::log::format::{leader_epochs, offset_index, time_index};
 use crate::log::segment::FileKind;
-use crate::log::write::log::{Log, Unsynced};
+use crate::log::write::log::Log;
+use crate::log::write::unsynced::Unsynced;
 
 /// Little is left, and nobody may append meanwhile.
 #[derive(Debug)]

@@ -5,11 +5,11 @@
 //! open transaction. Marker: epoch of the producer · epoch of the coordinator.
 
 use super::verification::Join;
-use super::{EndMarker, Producer, Producers, RecentBatch};
+use super::{Producer, Producers, RecentBatch};
 use crate::log::codec::batch::BatchHeader;
-use crate::log::codec::marker::read_marker;
+use crate::log::codec::marker::{EndMarker, read_marker};
+use crate::log::error::AppendError;
 use crate::log::validation::{Admission, CheckedBatch, Origin};
-use crate::log::write::append::AppendError;
 use crate::types::{Offset, ProducerEpoch, TransactionVersion};
 
 /// Kafka's −1: no sequence known.

@@ -21,9 +21,8 @@ use super::table::{Entry, Seconds};
 use super::{Activity, Producers};
 use crate::env::{ByteBudget, Pool};
 use crate::log::codec::batch::BatchHeader;
+use crate::log::error::AppendError;
 use crate::log::validation::{CheckedBatch, Origin};
-use crate::log::write::append::AppendError;
-use crate::log::write::log::Log;
 use crate::observe::{Counter, LogInterval};
 use crate::types::Timestamp;
 
@@ -160,7 +159,7 @@ impl IdleCensus {
         Self { eviction, wanted_bytes, bytes_by_idle_class: BTreeMap::new() }
     }
 
-    fn count(&mut self, producers: &Producers) {
+    pub(in crate::log) fn count(&mut self, producers: &Producers) {
         for entry in producers.table.iter() {
             if let Some(class) = self.eviction.idle_class(entry) {
                 *self.bytes_by_idle_class.entry(class).or_default() += entry.bytes();
@@ -206,39 +205,6 @@ impl Eviction {
     }
 }
 
-impl Log {
-    /// Refuses a client's batch if there is no memory for its producer. Markers and the batches of
-    /// coordinators are never refused.
-    pub(in crate::log) fn admit_producer(
-        &mut self,
-        batch: &CheckedBatch<'_>,
-        now: Timestamp,
-    ) -> Result<(), AppendError> {
-        if !batch.header.has_producer_id() {
-            return Ok(());
-        }
-        self.producers.activity = Activity::Appended { now: seconds(now) };
-        match batch.origin {
-            Origin::Client(_) => {
-                self.producers.admit(&batch.header, now).map_err(AppendError::NoRoom)
-            }
-            Origin::Coordinator | Origin::Marker(_) => Ok(()),
-        }
-    }
-
-    /// Adds this log's producers to a census. Costs a step for each of them.
-    pub(crate) fn count_idle_producers(&self, census: &mut IdleCensus) {
-        census.count(&self.producers);
-    }
-
-    /// Forgets those of its producers that `eviction` has chosen.
-    pub(crate) fn evict_producers(&mut self, eviction: &mut Eviction) {
-        if eviction.idle_class_min < Seconds::MAX {
-            self.producers.evict(eviction);
-        }
-    }
-}
-
 impl Producers {
     /// Empty, for a log that is being opened at `now`.
     pub(in crate::log) fn loading(memory: &Arc<ProducerMemory>, now: Timestamp) -> Self {
@@ -246,6 +212,30 @@ impl Producers {
             memory: Some((Arc::clone(memory), memory.pool.empty_permit())),
             activity: Activity::Replayed { opened_at: seconds(now), trimmed_bytes: 0 },
             ..Self::default()
+        }
+    }
+
+    /// Rejects a client's batch if there is no memory for its producer. Transaction markers and
+    /// coordinator batches are never rejected.
+    pub(in crate::log) fn admit_batch(
+        &mut self,
+        batch: &CheckedBatch<'_>,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        if !batch.header.has_producer_id() {
+            return Ok(());
+        }
+        self.activity = Activity::Appended { now: seconds(now) };
+        match batch.origin {
+            Origin::Client(_) => self.admit(&batch.header, now).map_err(AppendError::NoRoom),
+            Origin::Coordinator | Origin::Marker(_) => Ok(()),
+        }
+    }
+
+    /// Evicts the producers that `eviction` has selected.
+    pub(in crate::log) fn evict_selected(&mut self, eviction: &mut Eviction) {
+        if eviction.idle_class_min < Seconds::MAX {
+            self.evict(eviction);
         }
     }
 

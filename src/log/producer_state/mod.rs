@@ -4,7 +4,7 @@
 //! a batch come before it, in [`Producers::check`](self::checks), and change nothing.
 
 pub(super) mod checks;
-mod memory;
+pub(super) mod memory;
 pub(super) mod snapshots;
 mod table;
 pub(super) mod unreplicated;
@@ -16,15 +16,18 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-pub(crate) use self::memory::ProducerMemory;
 use self::table::{Entry, Seconds, Table};
-use self::verification::{JoinGuard, Joins, StaleEpoch};
+use self::verification::{Joins, StaleEpoch};
 use super::codec::batch::BatchHeader;
+use super::codec::marker::EndMarker;
 use super::format::aborted_index::AbortedEntry;
+use super::validation::verification_guard::JoinGuard;
 use crate::env::BytePermit;
 use crate::types::{
     Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
 };
+
+pub(crate) use self::memory::ProducerMemory;
 
 /// How many batches back a resent one is still recognised.
 pub(super) const RECENT_BATCHES_MAX: usize = 5;
@@ -61,13 +64,6 @@ pub(super) struct Producer {
     pub(super) transaction_start: Option<Offset>,
     /// Oldest first; empty if only markers were seen in this epoch.
     pub(super) recent: SmallVec<[RecentBatch; RECENT_BATCHES_MAX]>,
-}
-
-/// What the record in a control batch of a transaction says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct EndMarker {
-    pub(super) outcome: Outcome,
-    pub(super) coordinator_epoch: i32,
 }
 
 /// A transaction that a marker has just ended.

@@ -2,22 +2,14 @@
 //!
 //! They are written and read in pieces, so that a million producers need no second copy in memory.
 
-use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
 
-use super::{Producer, ProducerMemory, Producers, RECENT_BATCHES_MAX, RecentBatch};
-use crate::env::{File, FileSystem, OpenMode};
-use crate::log::format::producer_snapshot;
+use super::{Producer, Producers, RECENT_BATCHES_MAX, RecentBatch};
+use crate::env::File;
 use crate::log::format::producer_snapshot::{
-    ENTRY_LEN, HEADER_LEN, Header, ProducerEntry, SnapshotDamage,
+    self, ENTRY_LEN, HEADER_LEN, Header, ProducerEntry, SnapshotDamage,
 };
-use crate::log::read::txn_index_rebuild::OpenTransactions;
-use crate::log::recovery::complete_swaps::base_of;
-use crate::log::recovery::open::OpenLog;
-use crate::log::segment::{FileKind, file_name};
-use crate::log::write::log::Unsynced;
+use crate::log::segment::txn_index::open_transactions::OpenTransactions;
 use crate::types::{Offset, ProducerId, Timestamp};
 
 /// Bytes of entries that are read or written at a time.
@@ -120,7 +112,7 @@ fn read_entries(
 }
 
 /// Adds the producers of a snapshot that have not expired.
-fn read_producers(
+pub(in crate::log) fn read_producers(
     file: &dyn File,
     producers: &mut Producers,
     (now, expiration_ms): (Timestamp, i64),
@@ -172,102 +164,4 @@ fn to_batch(entry: &ProducerEntry) -> Option<RecentBatch> {
         offset_delta: entry.offset_delta,
         timestamp: entry.timestamp,
     })
-}
-
-/// The snapshot files of one partition while it is opened.
-#[derive(Debug)]
-pub(in crate::log) struct SnapshotFiles {
-    files: Arc<dyn FileSystem>,
-    directory: PathBuf,
-    offsets: BTreeSet<Offset>,
-    memory: Arc<ProducerMemory>,
-}
-
-impl SnapshotFiles {
-    /// Those among the names in the directory of the log that `args` opens.
-    pub(in crate::log) fn among(names: &BTreeSet<String>, args: &OpenLog) -> Self {
-        let is_snapshot =
-            |(name, base): &(&String, Offset)| **name == file_name(*base, FileKind::Snapshot);
-        let named = names.iter().filter_map(|name| Some((name, base_of(name)?)));
-        let offsets = named.filter(is_snapshot).map(|(_, base)| base).collect();
-        Self {
-            files: Arc::clone(&args.env.files),
-            directory: args.directory.clone(),
-            offsets,
-            memory: Arc::clone(args.tail_pool.producer_memory()),
-        }
-    }
-
-    /// Where the newest one is.
-    pub(in crate::log) fn newest(&self) -> Option<Offset> {
-        self.offsets.last().copied()
-    }
-
-    /// The state of the newest good snapshot at or below `at`, and its offset; nothing from offset 0 on if there is none.
-    /// Damaged ones are removed.
-    pub(in crate::log) fn load(
-        &mut self,
-        at: Offset,
-        now: Timestamp,
-        expiration_ms: i64,
-    ) -> io::Result<(Offset, Producers)> {
-        while let Some(&offset) = self.offsets.range(..=at).next_back() {
-            let path = self.path(offset);
-            let file = self.files.open(&path, OpenMode::ReadOnly)?;
-            let mut producers = Producers::loading(&self.memory, now);
-            match read_producers(file.as_ref(), &mut producers, (now, expiration_ms))? {
-                Ok(()) => return Ok((offset, producers)),
-                Err(damage) => {
-                    tracing::warn!(file = %path.display(), %damage, "a producer snapshot is removed");
-                    self.remove(offset)?;
-                }
-            }
-        }
-        Ok((Offset::ZERO, Producers::loading(&self.memory, now)))
-    }
-
-    /// Writes a snapshot at `at`, unless the log is empty.
-    pub(in crate::log) fn write(
-        &mut self,
-        at: Offset,
-        producers: &Producers,
-        unsynced: &mut Unsynced,
-    ) -> io::Result<()> {
-        if at == Offset::ZERO {
-            return Ok(());
-        }
-        let file = self.files.open(&self.path(at), OpenMode::CreateOrTruncate)?;
-        write(file.as_ref(), producers, Batches::Newest)?;
-        unsynced.files.push(file);
-        self.offsets.insert(at);
-        Ok(())
-    }
-
-    /// Removes those behind the end of the log, and those that belong to no segment, but for the newest one.
-    pub(in crate::log) fn remove_stray(
-        &mut self,
-        bases: &BTreeSet<Offset>,
-        log_end: Offset,
-    ) -> io::Result<()> {
-        let newest = self.offsets.range(..=log_end).next_back().copied();
-        let is_stray = |offset: &&Offset| {
-            **offset > log_end || (!bases.contains(offset) && Some(**offset) != newest)
-        };
-        let stray: Vec<Offset> = self.offsets.iter().filter(is_stray).copied().collect();
-        stray.into_iter().try_for_each(|offset| self.remove(offset))
-    }
-
-    /// Removes every snapshot.
-    pub(in crate::log) fn remove_all(&mut self) -> io::Result<()> {
-        std::mem::take(&mut self.offsets).into_iter().try_for_each(|offset| self.remove(offset))
-    }
-
-    fn remove(&mut self, offset: Offset) -> io::Result<()> {
-        self.offsets.remove(&offset);
-        self.files.remove_file(&self.path(offset))
-    }
-
-    fn path(&self, offset: Offset) -> PathBuf {
-        self.directory.join(file_name(offset, FileKind::Snapshot))
-    }
 }

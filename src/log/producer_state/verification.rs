@@ -8,14 +8,9 @@
 //! leave nothing behind, or is forgotten like idle producers.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::log::validation::verification_guard::JoinGuard;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
-
-/// What the first batch of a transaction shows. No two are the same in the life of the process, so that one of a transaction
-/// that has ended opens no other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JoinGuard(u64);
 
 /// A newer epoch of the producer has been in the partition: there is nothing to ask the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,13 +78,6 @@ impl Joins {
     /// Forgets those that asked so long ago and never wrote.
     pub(in crate::log) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.by_id.retain(|_, join| now.get().saturating_sub(join.since.get()) < expiration_ms);
-    }
-}
-
-impl JoinGuard {
-    fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 }
 

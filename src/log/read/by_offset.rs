@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use smallvec::{SmallVec, smallvec};
 
-use super::slice::{Part, Slice};
 use super::view::{LogView, ReadError, ReadLimit};
 use crate::env::{Cached, File};
 use crate::log::segment::FileKind;
 use crate::log::segment::access::Access;
 use crate::log::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
 use crate::log::segment::header_scan::{BatchStart, StartScan};
+use crate::log::slice::{Part, Slice};
 use crate::types::Offset;
 
 /// Step in which a range is brought into the page cache.

@@ -1,6 +1,6 @@
 //! The read path: queries on an immutable [`view::LogView`], from any thread.
 //!
-//! - `by_offset`: fetches, from the tail cache or the segment files; `slice` is their result.
+//! - `by_offset`: fetches, from the tail cache or the segment files.
 //! - `by_time`, `record_time`: timestamp to offset (ListOffsets), and offset to timestamp.
 //! - `entries`: a record-by-record scan, with which coordinators load their state.
 //! - `aborted_txns`: the aborted transactions for a `read_committed` fetch.
@@ -12,7 +12,7 @@ pub(super) mod by_offset;
 pub(super) mod by_time;
 pub(super) mod entries;
 pub(super) mod record_time;
-pub(super) mod slice;
 pub(super) mod txn_index_check;
 pub(super) mod txn_index_rebuild;
+pub(super) mod verify;
 pub(super) mod view;

@@ -8,8 +8,6 @@
 use std::collections::HashMap;
 use std::io;
 
-use super::aborted_txns::FileEntries;
-use super::txn_index_rebuild::OpenTransactions;
 use super::view::LogView;
 use crate::log::codec::batch::BatchHeader;
 use crate::log::format::aborted_index::AbortedEntry;
@@ -17,6 +15,8 @@ use crate::log::segment::Segment;
 use crate::log::segment::access::Access;
 use crate::log::segment::checked_scan::has_valid_checksum;
 use crate::log::segment::findings::is_damage;
+use crate::log::segment::txn_index::open_transactions::OpenTransactions;
+use crate::log::segment::txn_index::reader::FileEntries;
 use crate::log::segment::txn_index::state::{Trust, Verified};
 use crate::types::{Offset, Outcome, ProducerId};
 

@@ -5,90 +5,22 @@
 //! was found answers from memory while the log is open; the appender writes it down for the next time, and adds nothing to it: an abort
 //! begins a new segment. Why: `docs/decisions/13-lost-transaction-indexes.md`.
 
-use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
-use super::aborted_txns::overlaps;
 use super::view::LogView;
 use crate::log::codec::batch::BatchHeader;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::producer_state::snapshots;
+use crate::log::segment::FileKind;
 use crate::log::segment::access::Access;
-use crate::log::segment::checked_scan::CorruptBatch;
 use crate::log::segment::header_scan::StartScan;
 use crate::log::segment::txn_index::blocks::Blocks;
+use crate::log::segment::txn_index::open_transactions::OpenTransactions;
+use crate::log::segment::txn_index::rebuilt::Searched;
 use crate::log::segment::txn_index::state::Trust;
-use crate::log::segment::{FileKind, Segment, file_name};
-use crate::log::write::log::Log;
-use crate::types::{Offset, Outcome, ProducerId};
-
-/// What the batches of a segment say.
-#[derive(Debug)]
-pub(in crate::log) struct Searched {
-    /// In the order of their markers. Empty unless the file was lost, and then as large as it was.
-    aborted: Vec<AbortedEntry>,
-    blocks: Blocks,
-    /// No transaction that began below it ends in a later segment.
-    pub(in crate::log) stable_to: Offset,
-    /// The offset after the last batch that was searched.
-    end: Offset,
-    /// Bytes of the segment at that time.
-    len: u64,
-    /// What ended the search early.
-    corrupt: Option<CorruptBatch>,
-}
-
-impl Searched {
-    /// Fails if a corrupt batch hides how a transaction in `range` has ended.
-    pub(in crate::log) fn overlapping(
-        &self,
-        range: &Range<Offset>,
-    ) -> io::Result<Vec<AbortedEntry>> {
-        if let Some(corrupt) = self.corrupt.filter(|_| self.stable_to < range.end) {
-            return Err(corrupt.into());
-        }
-        let blocks = self.blocks.overlapping(range).into_iter();
-        let entries = blocks.flat_map(|block| &self.aborted[block.entries()]);
-        Ok(entries.filter(|entry| overlaps(entry, range)).copied().collect())
-    }
-}
-
-/// The transactions that are open at one point of a log.
-#[derive(Clone, Debug, Default)]
-pub(in crate::log) struct OpenTransactions {
-    by_producer: HashMap<ProducerId, Offset>,
-    first_offsets: BTreeSet<Offset>,
-}
-
-impl OpenTransactions {
-    /// Opens a transaction at `offset`, unless the producer has one.
-    pub(in crate::log) fn add(&mut self, producer: ProducerId, offset: Offset) {
-        if *self.by_producer.entry(producer).or_insert(offset) == offset {
-            self.first_offsets.insert(offset);
-        }
-    }
-
-    /// Ends the producer's transaction; its first offset.
-    pub(in crate::log) fn remove(&mut self, producer: ProducerId) -> Option<Offset> {
-        let first_offset = self.by_producer.remove(&producer)?;
-        self.first_offsets.remove(&first_offset);
-        Some(first_offset)
-    }
-
-    /// Where the oldest begins.
-    pub(in crate::log) fn first_offset(&self) -> Option<Offset> {
-        self.first_offsets.first().copied()
-    }
-
-    /// Each with its first offset.
-    pub(in crate::log) fn iter(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
-        self.by_producer.iter().map(|(producer, first_offset)| (*producer, *first_offset))
-    }
-}
+use crate::types::{Offset, Outcome};
 
 impl LogView {
     /// Is any batch in `from..to` part of a transaction? Meant for what a read has just brought into the page cache. Blocks.
@@ -214,109 +146,5 @@ impl LogView {
         }
         let (blocks, stable_to) = (Blocks::of(&aborted), open.first_offset().unwrap_or(end));
         Ok(Searched { aborted, blocks, stable_to, end, len, corrupt })
-    }
-}
-
-/// One stretch of offsets or positions, which grows with a reader that goes on in order, so that the next reader is spared its work.
-#[derive(Debug, Default)]
-pub(in crate::log) struct Stretch<T>(Mutex<Range<T>>);
-
-impl<T: Copy + Ord> Stretch<T> {
-    pub(in crate::log) fn empty_at(point: T) -> Self {
-        Self(Mutex::new(point..point))
-    }
-
-    pub(in crate::log) fn covers(&self, range: &Range<T>) -> bool {
-        let known = self.0.lock();
-        known.start <= range.start && range.end <= known.end
-    }
-
-    /// Of two that do not touch, the lower one stays: readers go upwards.
-    pub(in crate::log) fn add(&self, range: Range<T>) {
-        let mut known = self.0.lock();
-        if known.is_empty() || range.end < known.start {
-            *known = range;
-        } else if range.start <= known.end {
-            *known = known.start.min(range.start)..known.end.max(range.end);
-        }
-    }
-}
-
-impl Log {
-    /// True if [`Log::save_searched_indexes`] has something to write.
-    pub fn has_searched_indexes(&self) -> bool {
-        let has_unsaved = |(_, segment): (usize, &Segment)| {
-            segment.has_unsaved_indexes() || unsaved_search(segment).is_some()
-        };
-        self.failure.is_none() && self.segments.holding(self.log_start).any(has_unsaved)
-    }
-
-    /// Writes the indexes that readers have found missing or damaged. A failure costs no more than another search after the
-    /// next start. Blocks; for a sync only where an index was lost.
-    pub fn save_searched_indexes(&mut self) {
-        if let Err(error) = self.rewrite_damaged_indexes().and_then(|()| self.save_searches()) {
-            tracing::warn!(directory = %self.directory.display(), %error, "writing a rebuilt index failed; it is used from memory");
-        }
-    }
-
-    fn save_searches(&self) -> io::Result<()> {
-        for (_, segment) in self.segments.holding(self.log_start) {
-            let Some(searched) = unsaved_search(segment) else { continue };
-            self.write_index(segment, &searched.aborted)?;
-            if let Trust::Unusable { is_unsaved, .. } = &mut segment.aborts.state().trust {
-                *is_unsaved = false;
-            }
-        }
-        Ok(())
-    }
-
-    fn write_index(&self, segment: &Segment, aborted: &[AbortedEntry]) -> io::Result<()> {
-        if aborted.is_empty() {
-            let file = segment.files.open_or_create(FileKind::TransactionIndex)?;
-            return if file.len()? == 0 { Ok(()) } else { file.set_len(0) };
-        }
-        // Whole or not at all: Kafka trusts one that is there.
-        let name = file_name(segment.base, FileKind::TransactionIndex);
-        self.write_together(&[(&name, aborted.iter().flat_map(AbortedEntry::encode).collect())])
-    }
-
-    /// In a log with transactions, spares the active segment the search after the next start.
-    pub(in crate::log) fn spare_search(&self) -> io::Result<()> {
-        let segment = &self.active.segment;
-        let is_known_empty = !segment.may_have_aborted(segment.base);
-        if is_known_empty && self.producers.have_seen_markers() {
-            put_empty_index(segment)?;
-        }
-        Ok(())
-    }
-}
-
-/// What a search has found, if it is complete and not yet in the file.
-fn unsaved_search(segment: &Segment) -> Option<Arc<Searched>> {
-    let state = segment.aborts.state();
-    let Trust::Unusable { searched: Some(searched), is_unsaved: true } = &state.trust else {
-        return None;
-    };
-    (state.last_appended < Some(searched.end)).then(|| Arc::clone(searched))
-}
-
-/// Gives a segment an index that says that nothing was aborted, unless it has one. Not synced: without it the segment is searched.
-pub(in crate::log) fn put_empty_index(segment: &Segment) -> io::Result<()> {
-    segment.files.open_or_create(FileKind::TransactionIndex).map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stretch_covers_nothing_that_was_skipped() {
-        let range = |from, to| Offset::new(from)..Offset::new(to);
-        for order in [[(0, 5), (5, 9), (10, 20)], [(10, 20), (5, 9), (0, 5)]] {
-            let stretch = Stretch::empty_at(Offset::NONE);
-            order.into_iter().for_each(|(from, to)| stretch.add(range(from, to)));
-            assert!(stretch.covers(&range(0, 9)));
-            assert!(!stretch.covers(&range(9, 10)));
-        }
     }
 }

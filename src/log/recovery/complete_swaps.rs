@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::env::{FileSystem, OpenMode};
 use crate::log::segment::header_scan::StartScan;
-use crate::log::segment::{FileKind, Suffix, file_name};
+use crate::log::segment::{FileKind, Suffix, base_of, file_name};
 use crate::types::Offset;
 
 const CLEANED_SUFFIX: &str = Suffix::Cleaned.text();
@@ -153,16 +153,6 @@ fn remove(
         names.remove(&name);
     }
     Ok(())
-}
-
-/// The offset that a segment file's name begins with.
-pub(in crate::log) fn base_of(name: &String) -> Option<Offset> {
-    let digits = name.get(..20)?;
-    let named =
-        digits.bytes().all(|b| b.is_ascii_digit()) && name.as_bytes().get(20) == Some(&b'.');
-    let base = digits.parse().ok().filter(|_| named).map(Offset::new)?;
-    debug_assert!(name.starts_with(&file_name(base, FileKind::Log)[..20]));
-    Some(base)
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::complete_swaps::base_of;
 use super::open::StartMode;
 use crate::config::{Durability, TopicSettings};
 use crate::env::{File, FileSystem, OpenMode};
@@ -13,7 +12,7 @@ use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::codec::scan::resync::BadRange;
 use crate::log::segment::header_scan::StartScan;
-use crate::log::segment::{FileKind, file_name};
+use crate::log::segment::{FileKind, base_of, file_name};
 use crate::types::Offset;
 
 /// What the log directory knows of the previous run of a log.

@@ -9,19 +9,18 @@ use std::sync::Arc;
 use super::discover::FoundSegment;
 use super::loader::{Ended, Rebuilt, Recovery};
 use super::open::StartMode;
-use crate::log::format::offset_index;
-use crate::log::format::offset_index::OffsetIndex;
-use crate::log::format::time_index;
-use crate::log::format::time_index::TimeIndex;
+use crate::log::format::offset_index::{self, OffsetIndex};
+use crate::log::format::time_index::{self, TimeIndex};
+use crate::log::segment::index::read_index_prefix;
 use crate::log::segment::{FileKind, file_name};
 
 /// A larger index is written anew rather than read: Kafka's are 10 MiB of zeros when it was killed.
-const INDEX_BYTES_MAX: usize = 4 << 10;
+const SMALL_INDEX_BYTES_MAX: usize = 4 << 10;
 
 impl Recovery<'_> {
     /// May what lies beside the last segment, which has just been scanned, stay as it is?
     pub(in crate::log) fn may_stay_unfinished(
-        &mut self,
+        &self,
         found: &FoundSegment,
         rebuilt: &Rebuilt,
     ) -> io::Result<bool> {
@@ -58,7 +57,7 @@ impl Recovery<'_> {
         }
         self.carried = Some((log_end, producers));
         self.progress.segment_done();
-        Ok(Ended { active, log_end, was_cut: false })
+        Ok(Ended { active, log_end, was_cut: false, is_in_memory: true })
     }
 
     /// True if there is no such index, or a small one that is sound to its end.
@@ -71,8 +70,8 @@ impl Recovery<'_> {
         if !self.names.contains(&file_name(found.segment.base, kind)) {
             return Ok(true);
         }
-        let mut bytes = [0; INDEX_BYTES_MAX + 1];
-        let len = found.segment.files.open_once(kind)?.read_at(&mut bytes, 0)?;
-        Ok(len < bytes.len() && sound_bytes(&bytes[..len]) == len)
+        let file = found.segment.files.open_once(kind)?;
+        let bytes = read_index_prefix(file.as_ref(), SMALL_INDEX_BYTES_MAX + 1)?;
+        Ok(bytes.len() <= SMALL_INDEX_BYTES_MAX && sound_bytes(&bytes) == bytes.len())
     }
 }

@@ -5,12 +5,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::complete_swaps::base_of;
 use crate::env::FileSystem;
 use crate::log::format::{offset_index, time_index};
-use crate::log::read::aborted_txns as aborted;
+use crate::log::segment::findings::is_damage;
 use crate::log::segment::index::{EntryCounts, SegmentIndex};
-use crate::log::segment::{FileKind, Segment, SegmentFiles, file_name};
+use crate::log::segment::{FileKind, Segment, SegmentFiles, base_of, file_name, txn_index};
 use crate::types::Offset;
 
 /// A segment as its files are.
@@ -80,7 +79,7 @@ fn find_segment(
     let segment = Segment::new(base, Arc::new(segment_files), index, len);
     let has_transaction_index = names.contains(&file_name(base, FileKind::TransactionIndex));
     if has_transaction_index {
-        match aborted::read(&segment) {
+        match txn_index::reader::read(&segment) {
             Ok(aborted) => segment.set_aborted(&aborted),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => must_be_rebuilt = true,
             Err(error) => return Err(error),
@@ -93,4 +92,29 @@ fn find_segment(
 fn entries(len: u64, entry_len: usize) -> Option<usize> {
     let len = usize::try_from(len).ok()?;
     len.is_multiple_of(entry_len).then_some(len / entry_len)
+}
+
+impl FoundSegment {
+    /// Reports each index that is missing or malformed, of a segment that was complete on disk.
+    pub(in crate::log) fn report_unusable_indexes(&self) -> io::Result<()> {
+        let files = &self.segment.files;
+        let kinds = [
+            (FileKind::OffsetIndex, offset_index::ENTRY_LEN),
+            (FileKind::TimeIndex, time_index::ENTRY_LEN),
+        ];
+        for (kind, entry_len) in kinds {
+            match files.open_once(kind).and_then(|file| file.len()) {
+                Ok(len) if len.is_multiple_of(entry_len as u64) => {}
+                Ok(_) => files.report_index(kind, "the index ends within an entry"),
+                Err(error) if is_damage(&error) => files.report_index(kind, "the index is missing"),
+                Err(error) => return Err(error),
+            }
+        }
+        if self.has_transaction_index
+            && let Err(error) = txn_index::reader::read(&self.segment)
+        {
+            files.report_index(FileKind::TransactionIndex, &error.to_string());
+        }
+        Ok(())
+    }
 }

@@ -11,20 +11,17 @@ use super::discover::FoundSegment;
 use super::loader::{Rebuilt, Recovery};
 use super::open::StartMode;
 use super::recover_segment::bypass_cache;
-use crate::log::format::offset_index;
-use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
-use crate::log::format::time_index;
-use crate::log::format::time_index::{TimeEntry, TimeIndex};
-use crate::log::read::aborted_txns as aborted;
+use crate::log::format::offset_index::{self, OffsetEntry, OffsetIndex};
+use crate::log::format::time_index::{self, TimeEntry, TimeIndex};
 use crate::log::segment::active::{ActiveSegment, ActiveState};
 use crate::log::segment::header_scan::StartScan;
-use crate::log::segment::index::EntryCounts;
-use crate::log::segment::{FileKind, LargestTimestamp, Segment};
+use crate::log::segment::index::{EntryCounts, read_index_prefix};
+use crate::log::segment::{FileKind, LargestTimestamp, Segment, txn_index};
 use crate::log::write::interim_snapshot::step_bytes;
 use crate::types::Offset;
 
 /// Most that is read of an index: all of it with the default settings. Entries behind it are made again.
-const INDEX_BYTES_MAX: u64 = 3 << 20;
+const KEPT_PREFIX_BYTES_MAX: usize = 3 << 20;
 
 impl Recovery<'_> {
     /// What need not be scanned of the segment that holds the recovery point.
@@ -46,8 +43,11 @@ impl Recovery<'_> {
             return Ok(None);
         }
         let Some(active) = self.index_up_to(found, log_end)? else { return Ok(None) };
-        let mut aborted =
-            if found.has_transaction_index { aborted::read(&found.segment)? } else { Vec::new() };
+        let mut aborted = if found.has_transaction_index {
+            txn_index::reader::read(&found.segment)?
+        } else {
+            Vec::new()
+        };
         aborted.retain(|entry| entry.last_offset < log_end);
         Ok(Some(Rebuilt { active, log_end, producers, aborted }))
     }
@@ -126,9 +126,7 @@ impl KeptEntries {
 fn read_index(segment: &Segment, kind: FileKind) -> io::Result<Vec<u8>> {
     let file = segment.files.open(kind)?;
     bypass_cache(file.as_ref())?;
-    let mut bytes = vec![0; file.len()?.min(INDEX_BYTES_MAX) as usize];
-    file.read_at(&mut bytes, 0)?;
-    Ok(bytes)
+    read_index_prefix(file.as_ref(), KEPT_PREFIX_BYTES_MAX)
 }
 
 fn cut_index(segment: &Segment, kind: FileKind, len_bytes: usize) -> io::Result<()> {

@@ -16,16 +16,16 @@ use super::discover::{FoundSegment, find_segments};
 use super::open::{OpenLog, StartMode, unborn_segment};
 use super::progress::RecoveryProgress;
 use super::rebuild_checkpoints::Stored;
+use super::snapshot_files::SnapshotFiles;
 use crate::env::{Env, is_no_room};
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::leader_epochs::Epochs;
 use crate::log::producer_state::Producers;
-use crate::log::producer_state::snapshots::SnapshotFiles;
 use crate::log::segment::active::{ActiveSegment, ActiveState};
 use crate::log::segment::index::EntryCounts;
 use crate::log::segment::{FileKind, Segment, file_name};
 use crate::log::write::interim_snapshot::Interim;
-use crate::log::write::log::{Unsynced, sync_or_drop_cache};
+use crate::log::write::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::storage::quarantine;
 use crate::types::Offset;
 
@@ -93,6 +93,9 @@ pub(in crate::log) struct Ended {
     pub(in crate::log) log_end: Offset,
     /// Something was cut off: what follows in the log is not its continuation.
     pub(in crate::log) was_cut: bool,
+    /// The rebuilt indexes and producer state are in memory only: writing them was deferred, or
+    /// failed on a full disk.
+    pub(super) is_in_memory: bool,
 }
 
 impl<'a> Recovery<'a> {
@@ -147,7 +150,7 @@ impl<'a> Recovery<'a> {
         }
         let log_start =
             self.log_start(&stored, self.args.log_start.max(first_base), ended.log_end)?;
-        let producers = self.producers_at(ended.log_end, &sealed, &ended.active)?;
+        let producers = self.producers_at(ended.log_end, &stored)?;
         let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
         let (snapshot_at, interim) = self.sort_snapshots(bases.collect(), &ended, resumed_at)?;
         ended.active.rest()?;
@@ -207,7 +210,7 @@ impl<'a> Recovery<'a> {
     fn sort_snapshots(
         &mut self,
         mut needed: BTreeSet<Offset>,
-        Ended { active, log_end, .. }: &Ended,
+        Ended { active, log_end, is_in_memory, .. }: &Ended,
         resumed_at: Option<Offset>,
     ) -> io::Result<(Option<Offset>, Interim)> {
         let base = active.segment.base;
@@ -216,7 +219,7 @@ impl<'a> Recovery<'a> {
         needed.extend(resumed_at);
         self.snapshots.remove_stray(&needed, *log_end)?;
         let newest = self.snapshots.newest();
-        let (at_end, interim_at) = match active.is_dirty() {
+        let (at_end, interim_at) = match is_in_memory {
             // Left unfinished: nothing says that its snapshot was synced.
             true => (None, newest.filter(|at| *at > base)),
             false => (newest.filter(|at| at == log_end), resumed_at),
@@ -262,6 +265,7 @@ impl<'a> Recovery<'a> {
                 }
             } else if let Some(next_base) = next_base {
                 segment.trust_up_to(next_base);
+                segment.segment.files.mark_sealed();
                 sealed.push(segment.segment);
                 continue;
             } else {
@@ -359,7 +363,7 @@ impl<'a> Recovery<'a> {
 
     fn empty_at(&self, base: Offset) -> Ended {
         let active = unborn_segment(self.args, &self.directory, base);
-        Ended { active, log_end: base, was_cut: false }
+        Ended { active, log_end: base, was_cut: false, is_in_memory: false }
     }
 
     /// The last segment after a clean stop.
@@ -392,7 +396,7 @@ impl<'a> Recovery<'a> {
             begun: self.env.clock.wall(),
         };
         let active = self.activate(Arc::clone(&found.segment), state);
-        Ok(Ended { active, log_end, was_cut: false })
+        Ok(Ended { active, log_end, was_cut: false, is_in_memory: false })
     }
 
     pub(in crate::log) fn activate(
@@ -430,10 +434,12 @@ impl<'a> Recovery<'a> {
             self.write_aborted(&rebuilt)
         };
         match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
-            Err(error) if is_no_room(&error) => self.keep_in_memory(&mut rebuilt, &error)?,
-            written => written?,
+            Err(error) if is_no_room(&error) => {
+                self.keep_in_memory(&mut rebuilt, &error)?;
+                Ok(Ended { is_in_memory: true, ..self.finish(rebuilt, len) })
+            }
+            written => written.map(|()| self.finish(rebuilt, len)),
         }
-        Ok(self.finish(rebuilt, len))
     }
 
     /// Scans a segment from where `resume` has left it.
@@ -476,7 +482,7 @@ impl<'a> Recovery<'a> {
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.carried = Some((log_end, producers));
         self.progress.segment_done();
-        Ended { was_cut: active.position < len, active, log_end }
+        Ended { was_cut: active.position < len, active, log_end, is_in_memory: false }
     }
 
     /// Time and transaction index of a segment that the next recovery may trust. Until both are on disk it has no offset index, which

@@ -6,7 +6,8 @@
 //! 4. `clean_shutdown`: after a clean shutdown, checks only the end of the last segment.
 //! 5. `from_snapshot`, `recover_segment`: after a crash, scans from the recovery point, rebuilds
 //!    indexes and truncates a torn tail. `damage` distinguishes a torn tail from corruption.
-//! 6. `rebuild_producer_state`: rebuilds producer state from a snapshot and the batches after it.
+//! 6. `rebuild_producer_state`: rebuilds producer state from a snapshot (`snapshot_files`) and
+//!    the batches after it.
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
 //! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
@@ -25,3 +26,4 @@ pub(super) mod progress;
 pub(super) mod rebuild_checkpoints;
 pub(super) mod rebuild_producer_state;
 pub(super) mod recover_segment;
+pub(super) mod snapshot_files;

@@ -4,13 +4,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::complete_swaps as sweep;
+use super::complete_swaps::finish_replacements;
 use super::damage::{Corruption, Evidence};
 use super::loader::{Loaded, Recovery, SyncFailed};
 use super::partition_directory::PartitionDirectory;
 use super::progress::{RecoveryProgress, Unwatched};
 use crate::config::TopicSettings;
 use crate::env::{Env, FileSystem, is_no_room};
+use crate::log::error::OpenError;
 use crate::log::format::leader_epochs;
 use crate::log::leader_epochs::Epochs;
 use crate::log::producer_state::unreplicated::Unseen;
@@ -21,7 +22,8 @@ use crate::log::segment::{Segment, SegmentFiles, SegmentList};
 use crate::log::tail::TailWriter;
 use crate::log::tail::pool::TailPool;
 use crate::log::write::append::LEADER_EPOCHS;
-use crate::log::write::log::{Log, Unsynced};
+use crate::log::write::log::Log;
+use crate::log::write::unsynced::Unsynced;
 use crate::types::{LeaderEpoch, Offset, TopicId};
 
 /// How the last life of the log ended.
@@ -72,43 +74,6 @@ pub struct OpenLog {
     pub cleaned_to: Offset,
 }
 
-/// Why a log could not be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The disk failed.
-    #[error("opening the log in {} failed: {source}", .directory.display())]
-    Io {
-        /// Where.
-        directory: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// What recovery wrote could not be synced. That is final for the whole disk.
-    #[error("syncing the recovered log in {} failed: {source}", .directory.display())]
-    Sync {
-        /// Where.
-        directory: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// A file that must be valid is not.
-    #[error("{} is damaged: {reason}", .file.display())]
-    Damaged {
-        /// Which.
-        file: PathBuf,
-        /// In words.
-        reason: String,
-    },
-    /// The directory was left by another topic, one of the same name that was deleted.
-    #[error("{} belongs to topic {found}", .directory.display())]
-    OtherTopic {
-        /// Where.
-        directory: PathBuf,
-        /// The id in its `partition.metadata`.
-        found: TopicId,
-    },
-}
-
 impl OpenError {
     fn of(error: io::Error, directory: &Path) -> Self {
         let directory = directory.to_owned();
@@ -147,7 +112,7 @@ impl Log {
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
         let found = PartitionDirectory::find_or_make(&args)?;
-        let names = sweep::finish_replacements(files, &directory, found.names).map_err(failed)?;
+        let names = finish_replacements(files, &directory, found.names).map_err(failed)?;
         let saved_epochs = Arc::new(read_epochs(files, &directory)?);
 
         let listed = (Arc::clone(&directory), names);

@@ -9,13 +9,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::complete_swaps::base_of;
-use super::open::{OpenError, OpenLog};
+use super::open::OpenLog;
 use crate::env::{DirEntry, EntryKind, FileSystem, OpenMode, is_no_room};
-use crate::log::format::leader_epochs;
-use crate::log::format::leader_epochs::EpochStart;
+use crate::log::error::OpenError;
+use crate::log::format::leader_epochs::{self, EpochStart};
 use crate::log::format::partition_metadata;
-use crate::log::segment::{FileKind, file_name};
+use crate::log::segment::{FileKind, base_of, file_name};
 use crate::log::write::append::{LEADER_EPOCHS, PARTITION_METADATA};
 use crate::log::write::log::Log;
 use crate::storage::{DirectoryName, deleted_name};

@@ -23,6 +23,10 @@ impl<'s> Stored<'s> {
         Self(sealed.chain([(active.segment.as_ref(), active.position)]).collect())
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&'s Segment, u64)> {
+        self.0.iter().copied()
+    }
+
     /// The epochs that the batches name. Goes through the last segment and those in which the epoch changes. Blocks.
     pub(in crate::log) fn epochs(&self) -> io::Result<Epochs> {
         let mut filled = Vec::new();

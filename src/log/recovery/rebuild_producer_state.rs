@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use super::loader::Recovery;
+use super::rebuild_checkpoints::Stored;
 use crate::log::producer_state::Producers;
 use crate::log::segment::Segment;
-use crate::log::segment::active::ActiveSegment;
 use crate::types::Offset;
 
 impl Recovery<'_> {
@@ -30,14 +30,12 @@ impl Recovery<'_> {
     pub(in crate::log) fn producers_at(
         &mut self,
         log_end: Offset,
-        sealed: &[Arc<Segment>],
-        active: &ActiveSegment,
+        stored: &Stored<'_>,
     ) -> io::Result<Producers> {
         if let Some((_, producers)) = self.carried.take_if(|(at, _)| *at == log_end) {
             return Ok(producers);
         }
-        let sealed = sealed.iter().map(|segment| (segment.as_ref(), segment.sealed_len));
-        self.load_producers(log_end, sealed.chain([(active.segment.as_ref(), active.position)]))
+        self.load_producers(log_end, stored.iter())
     }
 
     /// The offset of the newest good snapshot at or below `at`, and those of its producers that have not expired.
@@ -79,4 +77,48 @@ fn replay(
         end = start.last_offset.plus(1);
     }
     Ok(end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::Disk;
+    use crate::log::codec::builder::{BatchBuilder, BatchTemplate};
+    use crate::log::segment::index::{EntryCounts, SegmentIndex};
+    use crate::log::segment::{FileKind, SegmentFiles};
+    use crate::types::{ProducerEpoch, ProducerId, Timestamp};
+
+    /// Replays a transactional batch and a commit marker whose value has `marker_value_len` bytes.
+    fn first_unstable_after_replay(marker_value_len: usize) -> Option<Offset> {
+        let batch = |offset, control, value: &[u8]| {
+            let mut batch = BatchBuilder::new(BatchTemplate {
+                base_offset: Offset::new(offset),
+                transactional: true,
+                control,
+                producer_id: ProducerId::new(1),
+                producer_epoch: ProducerEpoch::new(0),
+                ..BatchTemplate::default()
+            });
+            batch.append(Timestamp::new(1), Some(&[0, 0, 0, 1]), Some(value));
+            batch.build().unwrap()
+        };
+        let log = [batch(0, false, b"data"), batch(1, true, &vec![0; marker_value_len])].concat();
+        let directory = tempfile::TempDir::new().unwrap();
+        let files = SegmentFiles::new(Arc::new(Disk), directory.path().into(), Offset::ZERO);
+        files.create(FileKind::Log).unwrap().write_all_at(&log, 0).unwrap();
+        let index = SegmentIndex::new(Offset::ZERO, EntryCounts::default());
+        let len = log.len() as u64;
+        let segment = Segment::new(Offset::ZERO, Arc::new(files), Arc::new(index), len);
+        let mut state = Producers::default();
+        let end = replay(&segment, len, Offset::ZERO, Offset::new(2), &mut state).unwrap();
+        assert_eq!(end, Offset::new(2));
+        state.first_unstable()
+    }
+
+    #[test]
+    fn replay_does_not_read_a_control_batch_that_is_too_large_for_a_marker() {
+        assert_eq!(first_unstable_after_replay(6), None);
+        assert_eq!(first_unstable_after_replay(3_000), None);
+        assert_eq!(first_unstable_after_replay(5_000), Some(Offset::ZERO));
+    }
 }

@@ -15,7 +15,7 @@ use crate::log::codec::scan::resync::examine;
 use crate::log::segment::active::Incoming;
 use crate::log::segment::batch_reader::BatchReader;
 use crate::log::segment::{FileKind, Segment};
-use crate::log::write::log::sync_or_drop_cache;
+use crate::log::write::unsynced::sync_or_drop_cache;
 use crate::storage::quarantine;
 use crate::types::{Offset, Timestamp};
 

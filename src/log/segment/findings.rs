@@ -8,11 +8,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::{FileKind, SegmentFiles};
-use crate::log::format::{offset_index, time_index};
-use crate::log::read::aborted_txns as aborted;
-use crate::log::read::view::LogView;
-use crate::log::recovery::discover::FoundSegment;
-use crate::log::write::log::Log;
 use crate::observe::Health;
 use crate::types::Offset;
 
@@ -63,7 +58,7 @@ impl SegmentFiles {
         }
     }
 
-    fn report_to(&self, health: &Arc<Health>) {
+    pub(in crate::log) fn report_to(&self, health: &Arc<Health>) {
         self.findings.0.lock().health = Some(Arc::clone(health));
         for (file, problem) in self.findings() {
             health.note(file, problem);
@@ -96,58 +91,6 @@ impl SegmentFiles {
         let log_directory = path.parent().and_then(Path::parent);
         let relative = log_directory.and_then(|parent| path.strip_prefix(parent).ok());
         relative.unwrap_or(&path).display().to_string()
-    }
-}
-
-impl FoundSegment {
-    /// Reports each index that is missing or malformed, of a segment that was complete on disk.
-    pub(in crate::log) fn report_unusable_indexes(&self) -> io::Result<()> {
-        let files = &self.segment.files;
-        let kinds = [
-            (FileKind::OffsetIndex, offset_index::ENTRY_LEN),
-            (FileKind::TimeIndex, time_index::ENTRY_LEN),
-        ];
-        for (kind, entry_len) in kinds {
-            match files.open_once(kind).and_then(|file| file.len()) {
-                Ok(len) if len.is_multiple_of(entry_len as u64) => {}
-                Ok(_) => files.report_index(kind, "the index ends within an entry"),
-                Err(error) if is_damage(&error) => files.report_index(kind, "the index is missing"),
-                Err(error) => return Err(error),
-            }
-        }
-        if self.has_transaction_index
-            && let Err(error) = aborted::read(&self.segment)
-        {
-            files.report_index(FileKind::TransactionIndex, &error.to_string());
-        }
-        Ok(())
-    }
-}
-
-impl Log {
-    /// Notes in `health` the damage that opening has found, and whatever readers find later.
-    pub(crate) fn report_to(&self, health: &Arc<Health>) {
-        for (_, segment) in self.segments.holding(Offset::NONE) {
-            segment.files.report_to(health);
-        }
-    }
-}
-
-impl LogView {
-    /// Compares all indexes with the batches, and describes each file that is damaged or was
-    /// rebuilt when the log was opened. Reads every batch header; blocks.
-    pub(crate) fn verify_side_files(&self) -> io::Result<Vec<String>> {
-        let mut findings = Vec::new();
-        for (number, segment) in self.segments.holding(Offset::NONE) {
-            if self.len_of(number) > 0 {
-                segment.verify_indexes(self.len_of(number))?;
-                self.verify_transaction_index(number)?;
-                segment.files.close();
-            }
-            let found = segment.files.findings().into_iter();
-            findings.extend(found.map(|(file, problem)| format!("{file}: {problem}")));
-        }
-        Ok(findings)
     }
 }
 

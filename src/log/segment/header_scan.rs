@@ -6,9 +6,8 @@ use std::sync::Arc;
 use super::access::Access;
 use crate::env::File;
 use crate::log::codec::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
-use crate::log::codec::marker::read_marker;
+use crate::log::codec::marker::{EndMarker, read_marker};
 use crate::log::codec::scan::{Framing, MAGIC_END, frame};
-use crate::log::producer_state::EndMarker;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// No marker of a transaction takes more; Kafka's have 78 bytes. A damaged length must not have a whole segment read at once.

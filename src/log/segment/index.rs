@@ -5,15 +5,13 @@
 //! and the active one gets a new index whenever it has many there.
 
 use std::io;
-use std::sync::Arc;
 
 use super::access::Access;
 use super::append_only_vec::AppendOnlyWords;
+use super::index_file::{IndexFile, read_entry};
 use crate::env::File;
-use crate::log::format::offset_index;
-use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
-use crate::log::format::time_index;
-use crate::log::format::time_index::{TimeEntry, TimeIndex};
+use crate::log::format::offset_index::{self, OffsetEntry, OffsetIndex};
+use crate::log::format::time_index::{self, TimeEntry, TimeIndex};
 use crate::types::{Offset, Timestamp};
 
 /// How many entries of each kind there are, or were.
@@ -71,12 +69,11 @@ impl SegmentIndex {
 
     /// The last entry at or below `offset`, in a segment of `len` bytes. `file` opens the `.index`,
     /// if it must be asked. An entry that cannot be right is an error of kind `InvalidData`.
-    pub(in crate::log) fn offset_floor(
+    pub(super) fn offset_floor(
         &self,
         offset: Offset,
         len: u64,
-        access: Access,
-        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
+        file: impl FnOnce() -> io::Result<IndexFile>,
     ) -> io::Result<Option<OffsetEntry>> {
         let in_memory = self.offset_floor_in_memory(offset);
         if in_memory.is_some() || self.on_disk.offsets == 0 {
@@ -84,7 +81,7 @@ impl SegmentIndex {
         }
         let file = file()?;
         let read = |at| {
-            let entry = read_offset_entry(file.as_ref(), access, self.base, at)?;
+            let entry = decode_offset_entry(file.entry(at)?, self.base)?;
             let is_inside = entry.offset >= self.base && (1..len).contains(&entry.position.into());
             if is_inside { Ok(entry) } else { Err(io::Error::from(io::ErrorKind::InvalidData)) }
         };
@@ -94,10 +91,10 @@ impl SegmentIndex {
 
     /// The first entry at or behind `position`. `file` opens the `.index`, if it must be asked.
     /// Blocks.
-    pub(in crate::log) fn offset_ceiling(
+    pub(super) fn offset_ceiling(
         &self,
         position: u64,
-        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
+        file: impl FnOnce() -> io::Result<IndexFile>,
     ) -> io::Result<Option<OffsetEntry>> {
         let in_front = |entry: OffsetEntry| u64::from(entry.position) < position;
         let in_memory = self.offsets.len();
@@ -107,21 +104,21 @@ impl SegmentIndex {
             return Ok(ceiling_in_memory);
         }
         let file = file()?;
-        let read = |at| read_offset_entry(file.as_ref(), Access::Blocking, self.base, at);
+        let read = |at| decode_offset_entry(file.entry(at)?, self.base);
         let on_disk = partition_point(self.on_disk.offsets, |at| Ok(in_front(read(at)?)))?;
         if on_disk < self.on_disk.offsets { read(on_disk).map(Some) } else { Ok(ceiling_in_memory) }
     }
 
     /// The last two entries at or below `timestamp`, or as many as there are, oldest first. `file`
     /// opens the `.timeindex`, if it must be asked. Blocks.
-    pub(in crate::log) fn time_floors(
+    pub(super) fn time_floors(
         &self,
         timestamp: Timestamp,
-        file: impl FnOnce() -> io::Result<Arc<dyn File>>,
+        file: impl FnOnce() -> io::Result<IndexFile>,
     ) -> io::Result<Vec<TimeEntry>> {
         let file = (self.on_disk.times > 0).then(file).transpose()?;
         let entry = |at: usize| match &file {
-            Some(file) if at < self.on_disk.times => read_time_entry(file.as_ref(), self.base, at),
+            Some(file) if at < self.on_disk.times => decode_time_entry(file.entry(at)?, self.base),
             _ => Ok(self.time_in_memory(at - self.on_disk.times)),
         };
         let after =
@@ -174,6 +171,14 @@ impl SegmentIndex {
     }
 }
 
+/// Reads the first `bytes_max` bytes of an index file, or all of a shorter one. Blocks.
+pub(in crate::log) fn read_index_prefix(file: &dyn File, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; file.len()?.min(bytes_max as u64) as usize];
+    let read = file.read_at(&mut bytes, 0)?;
+    bytes.truncate(read);
+    Ok(bytes)
+}
+
 /// Reads entry number `at` of an `.index`.
 pub(in crate::log) fn read_offset_entry(
     file: &dyn File,
@@ -181,7 +186,13 @@ pub(in crate::log) fn read_offset_entry(
     base: Offset,
     at: usize,
 ) -> io::Result<OffsetEntry> {
-    let entry: [u8; offset_index::ENTRY_LEN] = read_entry(file, access, at)?;
+    decode_offset_entry(read_entry(file, access, at)?, base)
+}
+
+fn decode_offset_entry(
+    entry: [u8; offset_index::ENTRY_LEN],
+    base: Offset,
+) -> io::Result<OffsetEntry> {
     OffsetIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
@@ -191,18 +202,11 @@ pub(in crate::log) fn read_time_entry(
     base: Offset,
     at: usize,
 ) -> io::Result<TimeEntry> {
-    let entry: [u8; time_index::ENTRY_LEN] = read_entry(file, Access::Blocking, at)?;
-    TimeIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    decode_time_entry(read_entry(file, Access::Blocking, at)?, base)
 }
 
-fn read_entry<const LEN: usize>(
-    file: &dyn File,
-    access: Access,
-    at: usize,
-) -> io::Result<[u8; LEN]> {
-    let mut entry = [0; LEN];
-    let read = access.read(file, &mut entry, (at * LEN) as u64)?;
-    if read == LEN { Ok(entry) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+fn decode_time_entry(entry: [u8; time_index::ENTRY_LEN], base: Offset) -> io::Result<TimeEntry> {
+    TimeIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
 /// The first of `0..len` for which `holds` is false; `holds` must be true up to some point and false from there on.

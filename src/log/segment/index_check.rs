@@ -12,15 +12,16 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::access::Access;
+use super::checked_range::Stretch;
 use super::findings::is_damage;
 use super::header_scan::StartScan;
 use super::index::read_time_entry;
+use super::index_file::IndexFile;
 use super::index_rebuild::ScannedIndex;
 use super::{FileKind, LargestTimestamp, Segment, first_reaching};
 use crate::env::File;
 use crate::log::format::offset_index::OffsetEntry;
 use crate::log::format::time_index::TimeEntry;
-use crate::log::read::txn_index_rebuild::Stretch;
 use crate::types::{Offset, Timestamp};
 
 /// Most entries of each kind in the index that stands in for damaged files: 32 KiB of memory.
@@ -64,16 +65,16 @@ impl Segment {
     }
 
     /// A scan of `log` up to `len`, from a batch at or before the one that holds `offset`.
-    pub(in crate::log) fn scan_by_index(
+    pub(super) fn scan_by_index(
         &self,
         log: Arc<dyn File>,
         (offset, len): (Offset, u64),
         access: Access,
-        open_index: impl FnOnce() -> io::Result<Arc<dyn File>>,
+        open_index: impl FnOnce() -> io::Result<IndexFile>,
     ) -> io::Result<StartScan> {
         let hint = match self.has_damaged_index() {
             true => self.index.offset_floor_in_memory(offset).map(Some),
-            false => unless_damaged(self.index.offset_floor(offset, len, access, open_index))?,
+            false => unless_damaged(self.index.offset_floor(offset, len, open_index))?,
         };
         if let Some(hint) = hint {
             let position = hint.map_or(0, |entry| u64::from(entry.position));
@@ -93,7 +94,7 @@ impl Segment {
         len: u64,
     ) -> io::Result<Option<Offset>> {
         if !self.has_damaged_index() {
-            let open_index = || self.files.open(FileKind::OffsetIndex);
+            let open_index = || self.open_offset_index(Access::Blocking);
             match unless_damaged(self.index.offset_ceiling(position, open_index))? {
                 Some(None) => return Ok(None),
                 Some(Some(entry)) if self.confirms_ceiling(entry, position, len)? => {
@@ -118,7 +119,7 @@ impl Segment {
     /// An offset before whose batch no record is as new as `time`. Blocks.
     pub(in crate::log) fn time_floor(&self, time: Timestamp, len: u64) -> io::Result<Offset> {
         if !self.has_damaged_index() {
-            let open_index = || self.files.open_once(FileKind::TimeIndex);
+            let open_index = || self.open_time_index();
             if let Some(floors) = unless_damaged(self.index.time_floors(time, open_index))? {
                 // Equal timestamps can make one wrong entry look right, so the search starts at
                 // the entry before it.

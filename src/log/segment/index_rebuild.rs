@@ -7,17 +7,16 @@ use std::sync::atomic::Ordering;
 use super::access::Access;
 use super::checked_scan::{CheckedScan, Gaps};
 use super::header_scan::BatchStart;
-use super::{FileKind, LargestTimestamp, Segment, file_name};
+use super::{FileKind, LargestTimestamp, Segment};
 use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
 use crate::log::format::time_index::{TimeEntry, TimeIndex};
-use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
 /// Both indexes of a segment, built from its batch headers.
 #[derive(Debug)]
 pub(in crate::log) struct ScannedIndex {
-    offsets: Vec<OffsetEntry>,
-    times: Vec<TimeEntry>,
+    pub(in crate::log) offsets: Vec<OffsetEntry>,
+    pub(in crate::log) times: Vec<TimeEntry>,
     pub(in crate::log) largest: LargestTimestamp,
     /// Bytes of log that it covers.
     pub(in crate::log) len: u64,
@@ -139,32 +138,5 @@ impl Segment {
     /// True if readers have found an index damaged and the files have not been rewritten yet.
     pub(in crate::log) fn has_unsaved_indexes(&self) -> bool {
         self.checks.is_unsaved.load(Ordering::Acquire)
-    }
-}
-
-impl Log {
-    /// Replaces the offset and time indexes that readers have found damaged. Blocks for a scan of
-    /// each such segment.
-    pub(in crate::log) fn rewrite_damaged_indexes(&mut self) -> io::Result<()> {
-        if self.active.segment.has_unsaved_indexes() && self.active.position > 0 {
-            // The appender adds to the files of the active segment.
-            self.roll(self.env.clock.wall())?;
-        }
-        let interval = u64::try_from(self.settings.index_interval_bytes).unwrap_or(0);
-        for segment in self.segments.sealed.iter().filter(|s| s.has_unsaved_indexes()) {
-            let (base, index) =
-                (segment.base, ScannedIndex::of(segment, segment.sealed_len, interval)?);
-            if index.is_whole {
-                let offsets = index.offsets.iter().flat_map(|entry| entry.encode(base)).collect();
-                let times = index.times.iter().flat_map(|entry| entry.encode(base)).collect();
-                self.write_together(&[
-                    (&file_name(base, FileKind::OffsetIndex), offsets),
-                    (&file_name(base, FileKind::TimeIndex), times),
-                ])?;
-                segment.files.close();
-            }
-            segment.checks.is_unsaved.store(false, Ordering::Release);
-        }
-        Ok(())
     }
 }

@@ -4,270 +4,34 @@ pub(super) mod access;
 pub(super) mod active;
 pub(super) mod append_only_vec;
 pub(super) mod batch_reader;
+mod checked_range;
 pub(super) mod checked_scan;
+mod files;
 pub(super) mod findings;
 pub(super) mod header_scan;
 pub(super) mod index;
 pub(super) mod index_check;
+mod index_file;
 pub(super) mod index_rebuild;
 pub(in crate::log) mod txn_index;
 
 use std::io;
 use std::ops::Index;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Mutex, MutexGuard};
-
 use self::access::Access;
-use self::findings::Findings;
+use self::checked_range::Stretch;
 use self::header_scan::{BatchStart, StartScan};
 use self::index::{EntryCounts, SegmentIndex};
 use self::index_check::{IndexChecks, Preexisting};
+use self::index_file::IndexFile;
 use self::txn_index::state::SegmentAborts;
 use super::format::time_index::TimeEntry;
-use super::read::txn_index_rebuild::Stretch;
-use crate::env::{File, FileSystem, OpenMode};
+use crate::env::File;
 use crate::types::{Offset, Timestamp};
 
-/// The kinds of files that make up a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FileKind {
-    /// The batches.
-    Log,
-    /// Offset to position.
-    OffsetIndex,
-    /// Time to offset.
-    TimeIndex,
-    /// Aborted transactions.
-    TransactionIndex,
-    /// Producer state up to the base offset.
-    Snapshot,
-}
-
-impl FileKind {
-    /// What a segment consists of, the `.log` first.
-    pub(super) const OF_A_SEGMENT: [Self; 4] =
-        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex];
-    /// All kinds.
-    pub(super) const ALL: [Self; 5] =
-        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex, Self::Snapshot];
-
-    /// What the file's name ends with.
-    pub(super) fn extension(self) -> &'static str {
-        match self {
-            Self::Log => "log",
-            Self::OffsetIndex => "index",
-            Self::TimeIndex => "timeindex",
-            Self::TransactionIndex => "txnindex",
-            Self::Snapshot => "snapshot",
-        }
-    }
-}
-
-/// Name of a segment file: twenty digits and the kind.
-pub(super) fn file_name(base: Offset, kind: FileKind) -> String {
-    // Padding by `{:020}`, a zero at a time, was a twentieth of the time that it takes to open a log.
-    const ZEROS: &str = "00000000000000000000";
-    let digits = base.get().to_string();
-    [&ZEROS[digits.len()..], &digits, ".", kind.extension()].concat()
-}
-
-/// What the names of a segment's files end with behind the kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Suffix {
-    /// Nothing: the files are part of the log.
-    #[default]
-    None,
-    /// Being written by the cleaner.
-    Cleaned,
-    /// Complete; takes the place of others.
-    Swap,
-    /// Waits for its removal.
-    Deleted,
-}
-
-impl Suffix {
-    /// As it stands in names.
-    pub(super) const fn text(self) -> &'static str {
-        match self {
-            Self::None => "",
-            Self::Cleaned => ".cleaned",
-            Self::Swap => ".swap",
-            Self::Deleted => ".deleted",
-        }
-    }
-}
-
-/// The files of one segment, opened when they are first needed.
-#[derive(Debug)]
-pub(super) struct SegmentFiles {
-    files: Arc<dyn FileSystem>,
-    base: Offset,
-    /// Which of the segments that the cleaner wrote in this life; 0 for others. Several may follow each other at one base, and
-    /// readers of an older one must not find the files of a newer one when both are deleted.
-    cleaned: u64,
-    opened: Mutex<Opened>,
-    pub(super) findings: Findings,
-}
-
-/// How many segments the cleaner has written.
-static CLEANED: AtomicU64 = AtomicU64::new(0);
-
-/// What the lock of a segment's files guards: where they lie, and which of them are open.
-#[derive(Debug)]
-pub(super) struct Opened {
-    /// Another one after a move.
-    directory: Arc<Path>,
-    /// What the files are called now.
-    suffix: Suffix,
-    log: Option<Arc<dyn File>>,
-    offset_index: Option<Arc<dyn File>>,
-    time_index: Option<Arc<dyn File>>,
-}
-
-impl SegmentFiles {
-    pub(super) fn new(files: Arc<dyn FileSystem>, directory: Arc<Path>, base: Offset) -> Self {
-        let opened = Mutex::new(Opened::closed(directory, Suffix::None));
-        Self { files, base, cleaned: 0, opened, findings: Findings::default() }
-    }
-
-    /// Files yet to be written, which take the place of others once they are complete.
-    pub(super) fn cleaned(files: Arc<dyn FileSystem>, directory: Arc<Path>, base: Offset) -> Self {
-        let opened = Mutex::new(Opened::closed(directory, Suffix::Cleaned));
-        let cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
-        Self { files, base, cleaned, opened, findings: Findings::default() }
-    }
-
-    /// Where a file of the segment lies now.
-    pub(super) fn path(&self, kind: FileKind) -> PathBuf {
-        let opened = self.opened.lock();
-        self.path_with(kind, &opened, opened.suffix)
-    }
-
-    /// Keeps everyone from opening the files.
-    pub(super) fn hold(&self) -> MutexGuard<'_, Opened> {
-        self.opened.lock()
-    }
-
-    fn path_with(&self, kind: FileKind, opened: &Opened, suffix: Suffix) -> PathBuf {
-        let (name, suffix_text) = (file_name(self.base, kind), suffix.text());
-        opened.directory.join(match suffix {
-            Suffix::Deleted if self.cleaned > 0 => format!("{name}.{}{suffix_text}", self.cleaned),
-            _ => name + suffix_text,
-        })
-    }
-
-    /// The open file; handles stay valid when the file is renamed or removed. Opens it if it is not: blocks then.
-    pub(super) fn open(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        let mut opened = self.opened.lock();
-        if let Some(Some(file)) = opened.slot(kind) {
-            return Ok(Arc::clone(file));
-        }
-        let path = self.path_with(kind, &opened, opened.suffix);
-        let Some(slot) = opened.slot(kind) else {
-            return self.files.open(&path, OpenMode::ReadOnly);
-        };
-        Ok(Arc::clone(slot.insert(self.files.open(&path, OpenMode::Existing)?)))
-    }
-
-    /// As [`SegmentFiles::open`]; for [`Access::Cached`] only what is open already.
-    fn open_for(&self, access: Access, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        if access == Access::Blocking {
-            return self.open(kind);
-        }
-        // Held by somebody who opens or renames a file: not to be waited for.
-        let mut opened = self.opened.try_lock().ok_or(io::ErrorKind::WouldBlock)?;
-        let file = opened.slot(kind).and_then(|slot| slot.clone());
-        file.ok_or_else(|| io::ErrorKind::WouldBlock.into())
-    }
-
-    /// True if nothing is open, as far as can be told without waiting.
-    pub(super) fn are_closed(&self) -> bool {
-        self.opened.try_lock().is_some_and(|opened| opened.log.is_none())
-    }
-
-    /// A file for one look: it is not kept open.
-    pub(super) fn open_once(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        // Under the lock, so that it is not renamed meanwhile.
-        let opened = self.opened.lock();
-        self.files.open(&self.path_with(kind, &opened, opened.suffix), OpenMode::ReadOnly)
-    }
-
-    /// A file of the segment for writing, created if there is none.
-    pub(super) fn open_or_create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        self.files.open(&self.path(kind), OpenMode::CreateOrKeep)
-    }
-
-    /// Creates a file of the segment, or empties it.
-    pub(super) fn create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        let file = self.files.open(&self.path(kind), OpenMode::CreateOrTruncate)?;
-        if let Some(slot) = self.opened.lock().slot(kind) {
-            *slot = Some(Arc::clone(&file));
-        }
-        Ok(file)
-    }
-
-    /// Lets go of the open files; readers that hold one keep it.
-    pub(super) fn close(&self) {
-        let mut opened = self.opened.lock();
-        opened.close();
-    }
-
-    /// Renames the files of these kinds that exist; their new names. The `.log` goes first, as in Kafka: a crash between two
-    /// renames then leaves no index without its log.
-    pub(super) fn rename(&self, kinds: &[FileKind], to: Suffix) -> io::Result<Vec<PathBuf>> {
-        let mut renamed = Vec::new();
-        // Held over the renames, so that a reader opens a file by the name that it has.
-        let mut opened = self.opened.lock();
-        for kind in kinds {
-            let (from, to) =
-                (self.path_with(*kind, &opened, opened.suffix), self.path_with(*kind, &opened, to));
-            match self.files.rename(&from, &to) {
-                Ok(()) => renamed.push(to),
-                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                Err(e) => return Err(e),
-            }
-        }
-        opened.suffix = to;
-        Ok(renamed)
-    }
-
-    /// Removes the files that exist, whatever they are called now. The producer snapshot stays.
-    pub(super) fn remove(&self) -> io::Result<()> {
-        self.close();
-        for kind in FileKind::OF_A_SEGMENT {
-            self.files.remove_if_there(&self.path(kind))?;
-        }
-        Ok(())
-    }
-}
-
-impl Opened {
-    fn closed(directory: Arc<Path>, suffix: Suffix) -> Self {
-        Self { directory, suffix, log: None, offset_index: None, time_index: None }
-    }
-
-    fn close(&mut self) {
-        (self.log, self.offset_index, self.time_index) = (None, None, None);
-    }
-
-    /// The files lie elsewhere now.
-    pub(super) fn move_to(&mut self, directory: &Arc<Path>) {
-        self.close();
-        self.directory = Arc::clone(directory);
-    }
-
-    fn slot(&mut self, kind: FileKind) -> Option<&mut Option<Arc<dyn File>>> {
-        match kind {
-            FileKind::Log => Some(&mut self.log),
-            FileKind::OffsetIndex => Some(&mut self.offset_index),
-            FileKind::TimeIndex => Some(&mut self.time_index),
-            FileKind::TransactionIndex | FileKind::Snapshot => None,
-        }
-    }
-}
+pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_of, file_name};
 
 /// A segment as readers see it. Immutable but for what the appender adds to the index of the active one.
 #[derive(Debug)]
@@ -339,6 +103,7 @@ impl Segment {
         sealed_len: u64,
         largest: LargestTimestamp,
     ) -> Self {
+        files.mark_sealed();
         Self { largest: OnceLock::from(largest), ..Self::new(base, files, index, sealed_len) }
     }
 
@@ -390,6 +155,17 @@ impl Segment {
         self.files.open_for(access, FileKind::Log)
     }
 
+    fn open_offset_index(&self, access: Access) -> io::Result<IndexFile> {
+        let file = self.files.open_for(access, FileKind::OffsetIndex)?;
+        Ok(self.files.with_map(FileKind::OffsetIndex, file, access))
+    }
+
+    /// Time lookups are rare, so the descriptor is not kept open.
+    fn open_time_index(&self) -> io::Result<IndexFile> {
+        let file = self.files.open_once(FileKind::TimeIndex)?;
+        Ok(self.files.with_map(FileKind::TimeIndex, file, Access::Blocking))
+    }
+
     /// The first batch below `end` whose last offset is at or above `offset`.
     pub(super) fn find(
         &self,
@@ -407,7 +183,7 @@ impl Segment {
         end: u64,
         access: Access,
     ) -> io::Result<StartScan> {
-        let open_index = || self.files.open_for(access, FileKind::OffsetIndex);
+        let open_index = || self.open_offset_index(access);
         self.scan_by_index(self.open_log(access)?, (offset, end), access, open_index)
     }
 
@@ -418,7 +194,10 @@ impl Segment {
         if offset <= self.base {
             return Ok(StartScan::new(log, 0, end));
         }
-        let open_index = || self.files.open_once(FileKind::OffsetIndex);
+        let open_index = || {
+            let file = self.files.open_once(FileKind::OffsetIndex)?;
+            Ok(IndexFile::unmapped(file, Access::Blocking))
+        };
         self.scan_by_index(log, (offset, end), Access::Blocking, open_index)
     }
 

@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 
 use self::chunk::{Chunk, ChunkWriter};
 use self::pool::{CHUNK_BYTES_FIRST, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, TailPool};
-use super::read::slice::Part;
+use super::slice::Part;
 use crate::types::{Offset, Timestamp};
 
 /// Most bytes of one log in memory; older chunks are dropped.

@@ -11,6 +11,7 @@
 
 mod records;
 mod rewrite;
+pub(super) mod verification_guard;
 
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,10 @@ mod tests;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use records::{Walk, walk};
+
+use self::rewrite::rewrite;
+use self::verification_guard::JoinGuard;
 use super::codec::batch::{
     BatchHeader, HEADER_LEN, MAGIC_V2, compute_crc, set_offset_and_epoch, set_timestamps,
     set_timestamps_apart,
@@ -25,14 +30,10 @@ use super::codec::batch::{
 use super::codec::compress::{Compression, DecompressError};
 use super::codec::reader::{ReadRecordError, RecordReader, STORED_BYTES_MAX};
 use super::codec::scan::{Framing, FramingError, frame};
-use super::producer_state::verification::JoinGuard;
 use crate::config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
 use crate::env::{ByteBudget, NotCovered};
 use crate::observe::LogInterval;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
-
-use records::{Walk, walk};
-use rewrite::rewrite;
 
 /// The cleaner holds the records of a batch in memory, so in a compacted topic a batch may
 /// decompress to only this many times `max.message.bytes`, or to [`COMPACTED_BYTES_MIN`] if that is

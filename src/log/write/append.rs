@@ -9,6 +9,7 @@ use super::log::Log;
 use crate::env::{File, FileSystem, OpenMode, is_no_room};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::marker::read_marker;
+use crate::log::error::AppendError;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::format::{leader_epochs, partition_metadata};
 use crate::log::producer_state::checks::Verdict;
@@ -36,29 +37,6 @@ pub struct Appended {
     pub log_start: Offset,
     /// The batch was there already (idempotent producer); nothing was written.
     pub duplicate: bool,
-}
-
-/// Why a checked batch could not be appended. The log is as before.
-#[derive(Debug, thiserror::Error)]
-pub enum AppendError {
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER.
-    #[error("{0}")]
-    OutOfOrderSequence(String),
-    /// INVALID_PRODUCER_EPOCH.
-    #[error("{0}")]
-    InvalidProducerEpoch(String),
-    /// INVALID_TXN_STATE.
-    #[error("{0}")]
-    InvalidTransactionState(String),
-    /// TRANSACTION_COORDINATOR_FENCED.
-    #[error("{0}")]
-    CoordinatorFenced(String),
-    /// KAFKA_STORAGE_ERROR; the disk is full, or no further file may be opened. Retried until there is room again.
-    #[error("the log has no room to grow: {0}")]
-    NoRoom(io::Error),
-    /// KAFKA_STORAGE_ERROR, for good.
-    #[error("writing the log failed: {0}")]
-    Io(io::Error),
 }
 
 impl Log {
@@ -154,7 +132,7 @@ impl Log {
                 duplicate: true,
             });
         }
-        self.admit_producer(batch, now)?;
+        self.producers.admit_batch(batch, now)?;
         let header = self.final_header(batch, epoch);
         let incoming = Incoming {
             size: batch.bytes.len() as u64,

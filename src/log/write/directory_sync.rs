@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use super::log::Log;
 use crate::config::Durability;
 use crate::env::is_no_room;
-use crate::log::recovery::open::OpenError;
+use crate::log::error::OpenError;
 use crate::log::segment::FileKind;
 
 impl Log {

@@ -7,21 +7,24 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::append::AppendError;
 use super::interim_snapshot::Interim;
 use super::retention::WaitingFiles;
+use super::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::config::TopicSettings;
 use crate::env::{Env, File, FileSystem};
+use crate::log::error::AppendError;
 use crate::log::leader_epochs::Epochs;
 use crate::log::producer_state::Producers;
-use crate::log::producer_state::snapshots;
-use crate::log::producer_state::snapshots::Batches;
+use crate::log::producer_state::memory::{Eviction, IdleCensus};
+use crate::log::producer_state::snapshots::{self, Batches};
 use crate::log::producer_state::unreplicated::Unseen;
-use crate::log::producer_state::verification::{JoinGuard, StaleEpoch};
+use crate::log::producer_state::verification::StaleEpoch;
 use crate::log::read::view::{LogView, index_gap_bytes_max};
 use crate::log::segment::active::ActiveSegment;
 use crate::log::segment::{FileKind, SegmentFiles, SegmentList};
 use crate::log::tail::TailWriter;
+use crate::log::validation::verification_guard::JoinGuard;
+use crate::observe::Health;
 use crate::types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
 };
@@ -60,32 +63,6 @@ pub struct Log {
     pub(in crate::log) failure: Option<Failure>,
     pub(in crate::log) view: Arc<LogView>,
     pub(in crate::log) first_damaged: Option<Offset>,
-}
-
-/// Syncs a file. If that fails its cached pages are dropped, so that nobody reads from them what
-/// the disk does not have.
-pub(in crate::log) fn sync_or_drop_cache(file: &dyn File) -> io::Result<()> {
-    file.sync().inspect_err(|_| {
-        // The next recovery drops them again.
-        let _ = file.drop_cache();
-    })
-}
-
-/// What was written since the last sync.
-#[derive(Debug, Default)]
-pub(in crate::log) struct Unsynced {
-    /// The active `.log`.
-    pub(in crate::log) active: bool,
-    /// Everything else.
-    pub(in crate::log) files: Vec<Arc<dyn File>>,
-    /// Directories with new names.
-    pub(in crate::log) directories: Vec<PathBuf>,
-}
-
-impl Unsynced {
-    pub(in crate::log) fn is_empty(&self) -> bool {
-        !self.active && self.files.is_empty() && self.directories.is_empty()
-    }
 }
 
 /// Why nothing is appended any more.
@@ -249,6 +226,23 @@ impl Log {
     /// Forgets producers that have been idle for `idle_ms`.
     pub fn expire_producers(&mut self, now: Timestamp, idle_ms: i64) {
         self.producers.expire(now, idle_ms);
+    }
+
+    /// Adds this log's producers to a census. Linear in the number of producers.
+    pub(crate) fn count_idle_producers(&self, census: &mut IdleCensus) {
+        census.count(&self.producers);
+    }
+
+    /// Evicts the producers of this log that `eviction` has selected.
+    pub(crate) fn evict_producers(&mut self, eviction: &mut Eviction) {
+        self.producers.evict_selected(eviction);
+    }
+
+    /// Reports to `health` the damage that recovery has found, and any that readers find later.
+    pub(crate) fn report_to(&self, health: &Arc<Health>) {
+        for (_, segment) in self.segments.holding(Offset::NONE) {
+            segment.files.report_to(health);
+        }
     }
 
     /// The disk that it lies on.

@@ -4,11 +4,15 @@
 //! - `retention`: deleting segments by time, size and log start offset.
 //! - `interim_snapshot`: producer snapshots within the active segment, which shorten recovery.
 //! - `index_rewrite`: persisting the indexes that readers have rebuilt.
+//! - `disk_full`: rolling a segment without disk space, so that retention can free some.
 //! - `directory_sync`, `unsynced`: fsync of directories, and the files that still need an fsync.
 
 pub(super) mod append;
 pub(super) mod directory_sync;
+pub(super) mod disk_full;
+pub(super) mod index_rewrite;
 pub(super) mod interim_snapshot;
 #[allow(clippy::module_inception)]
 pub(super) mod log;
 pub(super) mod retention;
+pub(super) mod unsynced;

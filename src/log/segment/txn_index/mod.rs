@@ -3,10 +3,14 @@
 //!
 //! - `state`: how far the file can be trusted, and what replaces it when it cannot.
 //! - `blocks`: an in-memory summary with which a query reads only the relevant parts of the file.
+//! - `rebuilt`, `open_transactions`: the result and the working state of a scan of the batches.
 //! - `reader`, `writer`: access to the file.
 //!
 //! Queries, verification and rebuild span several segments and are in `log::read`.
 
 pub(in crate::log) mod blocks;
+pub(in crate::log) mod open_transactions;
+pub(in crate::log) mod reader;
+pub(in crate::log) mod rebuilt;
 pub(in crate::log) mod state;
 pub(in crate::log) mod writer;

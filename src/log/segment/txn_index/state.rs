@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::blocks::Blocks;
+use super::open_transactions::OpenTransactions;
+use super::rebuilt::Searched;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::read::txn_index_rebuild::{OpenTransactions, Searched};
 use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::env::File;
 use crate::log::format::aborted_index::{AbortedEntry, ENTRY_LEN};
-use crate::log::segment::{FileKind, SegmentFiles};
+use crate::log::segment::{FileKind, Segment, SegmentFiles};
 
 /// The file, opened when it is first needed and kept: a log in which much is aborted must not open it each time.
 #[derive(Debug, Default)]
@@ -86,4 +86,9 @@ impl AbortedWriter {
         let is_new = std::mem::take(&mut self.is_new);
         Some(UnsyncedAborted { file: Arc::clone(&opened.file), is_new })
     }
+}
+
+/// Gives a segment an index that says that nothing was aborted, unless it has one. Not synced: without it the segment is searched.
+pub(in crate::log) fn put_empty_index(segment: &Segment) -> io::Result<()> {
+    segment.files.open_or_create(FileKind::TransactionIndex).map(drop)
 }

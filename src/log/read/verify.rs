@@ -1,0 +1,24 @@
+//! Full verification of the indexes of a log, for `highwater check`.
+
+use std::io;
+
+use super::view::LogView;
+use crate::types::Offset;
+
+impl LogView {
+    /// Compares all indexes with the batches, and describes each file that is damaged or was
+    /// rebuilt when the log was opened. Reads every batch header; blocks.
+    pub(crate) fn verify_side_files(&self) -> io::Result<Vec<String>> {
+        let mut findings = Vec::new();
+        for (number, segment) in self.segments.holding(Offset::NONE) {
+            if self.len_of(number) > 0 {
+                segment.verify_indexes(self.len_of(number))?;
+                self.verify_transaction_index(number)?;
+                segment.files.close();
+            }
+            let found = segment.files.findings().into_iter();
+            findings.extend(found.map(|(file, problem)| format!("{file}: {problem}")));
+        }
+        Ok(findings)
+    }
+}

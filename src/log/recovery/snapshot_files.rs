@@ -1,0 +1,113 @@
+//! The producer snapshot files of a partition during recovery: loading the newest valid one, writing
+//! new ones and deleting stray ones.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::open::OpenLog;
+use crate::env::{FileSystem, OpenMode};
+use crate::log::producer_state::snapshots::{self, Batches};
+use crate::log::producer_state::{ProducerMemory, Producers};
+use crate::log::segment::{FileKind, base_of, file_name};
+use crate::log::write::unsynced::Unsynced;
+use crate::types::{Offset, Timestamp};
+
+/// The snapshot files of one partition while it is opened.
+#[derive(Debug)]
+pub(in crate::log) struct SnapshotFiles {
+    files: Arc<dyn FileSystem>,
+    directory: PathBuf,
+    offsets: BTreeSet<Offset>,
+    memory: Arc<ProducerMemory>,
+}
+
+impl SnapshotFiles {
+    /// Those among the names in the directory of the log that `args` opens.
+    pub(in crate::log) fn among(names: &BTreeSet<String>, args: &OpenLog) -> Self {
+        let is_snapshot =
+            |(name, base): &(&String, Offset)| **name == file_name(*base, FileKind::Snapshot);
+        let named = names.iter().filter_map(|name| Some((name, base_of(name)?)));
+        let offsets = named.filter(is_snapshot).map(|(_, base)| base).collect();
+        Self {
+            files: Arc::clone(&args.env.files),
+            directory: args.directory.clone(),
+            offsets,
+            memory: Arc::clone(args.tail_pool.producer_memory()),
+        }
+    }
+
+    /// Where the newest one is.
+    pub(in crate::log) fn newest(&self) -> Option<Offset> {
+        self.offsets.last().copied()
+    }
+
+    /// The state of the newest good snapshot at or below `at`, and its offset; nothing from offset 0 on if there is none.
+    /// Damaged ones are removed.
+    pub(in crate::log) fn load(
+        &mut self,
+        at: Offset,
+        now: Timestamp,
+        expiration_ms: i64,
+    ) -> io::Result<(Offset, Producers)> {
+        while let Some(&offset) = self.offsets.range(..=at).next_back() {
+            let path = self.path(offset);
+            let file = self.files.open(&path, OpenMode::ReadOnly)?;
+            let mut producers = Producers::loading(&self.memory, now);
+            match snapshots::read_producers(file.as_ref(), &mut producers, (now, expiration_ms))? {
+                Ok(()) => return Ok((offset, producers)),
+                Err(damage) => {
+                    tracing::warn!(file = %path.display(), %damage, "a producer snapshot is removed");
+                    self.remove(offset)?;
+                }
+            }
+        }
+        Ok((Offset::ZERO, Producers::loading(&self.memory, now)))
+    }
+
+    /// Writes a snapshot at `at`, unless the log is empty.
+    pub(in crate::log) fn write(
+        &mut self,
+        at: Offset,
+        producers: &Producers,
+        unsynced: &mut Unsynced,
+    ) -> io::Result<()> {
+        if at == Offset::ZERO {
+            return Ok(());
+        }
+        let file = self.files.open(&self.path(at), OpenMode::CreateOrTruncate)?;
+        snapshots::write(file.as_ref(), producers, Batches::Newest)?;
+        unsynced.files.push(file);
+        self.offsets.insert(at);
+        Ok(())
+    }
+
+    /// Removes those behind the end of the log, and those that belong to no segment, but for the newest one.
+    pub(in crate::log) fn remove_stray(
+        &mut self,
+        bases: &BTreeSet<Offset>,
+        log_end: Offset,
+    ) -> io::Result<()> {
+        let newest = self.offsets.range(..=log_end).next_back().copied();
+        let is_stray = |offset: &&Offset| {
+            **offset > log_end || (!bases.contains(offset) && Some(**offset) != newest)
+        };
+        let stray: Vec<Offset> = self.offsets.iter().filter(is_stray).copied().collect();
+        stray.into_iter().try_for_each(|offset| self.remove(offset))
+    }
+
+    /// Removes every snapshot.
+    pub(in crate::log) fn remove_all(&mut self) -> io::Result<()> {
+        std::mem::take(&mut self.offsets).into_iter().try_for_each(|offset| self.remove(offset))
+    }
+
+    fn remove(&mut self, offset: Offset) -> io::Result<()> {
+        self.offsets.remove(&offset);
+        self.files.remove_file(&self.path(offset))
+    }
+
+    fn path(&self, offset: Offset) -> PathBuf {
+        self.directory.join(file_name(offset, FileKind::Snapshot))
+    }
+}

@@ -1,0 +1,47 @@
+//! A range of a segment that readers have already checked.
+
+use std::ops::Range;
+
+use parking_lot::Mutex;
+
+/// One stretch of offsets or positions, which grows with a reader that goes on in order, so that the next reader is spared its work.
+#[derive(Debug, Default)]
+pub(in crate::log) struct Stretch<T>(Mutex<Range<T>>);
+
+impl<T: Copy + Ord> Stretch<T> {
+    pub(in crate::log) fn empty_at(point: T) -> Self {
+        Self(Mutex::new(point..point))
+    }
+
+    pub(in crate::log) fn covers(&self, range: &Range<T>) -> bool {
+        let known = self.0.lock();
+        known.start <= range.start && range.end <= known.end
+    }
+
+    /// Of two that do not touch, the lower one stays: readers go upwards.
+    pub(in crate::log) fn add(&self, range: Range<T>) {
+        let mut known = self.0.lock();
+        if known.is_empty() || range.end < known.start {
+            *known = range;
+        } else if range.start <= known.end {
+            *known = known.start.min(range.start)..known.end.max(range.end);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Offset;
+
+    #[test]
+    fn a_stretch_covers_nothing_that_was_skipped() {
+        let range = |from, to| Offset::new(from)..Offset::new(to);
+        for order in [[(0, 5), (5, 9), (10, 20)], [(10, 20), (5, 9), (0, 5)]] {
+            let stretch = Stretch::empty_at(Offset::NONE);
+            order.into_iter().for_each(|(from, to)| stretch.add(range(from, to)));
+            assert!(stretch.covers(&range(0, 9)));
+            assert!(!stretch.covers(&range(9, 10)));
+        }
+    }
+}

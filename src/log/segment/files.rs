@@ -1,0 +1,346 @@
+//! The files of one segment: their names, and the descriptors and memory maps that are kept open.
+//!
+//! Any thread may use a [`SegmentFiles`]. One lock orders opening against renaming and moving.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::access::Access;
+use super::findings::Findings;
+use super::index_file::{IndexFile, IndexMaps};
+use crate::env::{File, FileSystem, OpenMode};
+use crate::types::Offset;
+
+/// The kinds of files that make up a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) enum FileKind {
+    /// The batches.
+    Log,
+    /// Offset to position.
+    OffsetIndex,
+    /// Time to offset.
+    TimeIndex,
+    /// Aborted transactions.
+    TransactionIndex,
+    /// Producer state up to the base offset.
+    Snapshot,
+}
+
+impl FileKind {
+    /// What a segment consists of, the `.log` first.
+    pub(in crate::log) const OF_A_SEGMENT: [Self; 4] =
+        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex];
+    /// All kinds.
+    pub(in crate::log) const ALL: [Self; 5] =
+        [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex, Self::Snapshot];
+
+    /// What the file's name ends with.
+    pub(in crate::log) fn extension(self) -> &'static str {
+        match self {
+            Self::Log => "log",
+            Self::OffsetIndex => "index",
+            Self::TimeIndex => "timeindex",
+            Self::TransactionIndex => "txnindex",
+            Self::Snapshot => "snapshot",
+        }
+    }
+}
+
+/// Name of a segment file: twenty digits and the kind.
+pub(in crate::log) fn file_name(base: Offset, kind: FileKind) -> String {
+    // Padding by `{:020}`, a zero at a time, was a twentieth of the time that it takes to open a log.
+    const ZEROS: &str = "00000000000000000000";
+    let digits = base.get().to_string();
+    [&ZEROS[digits.len()..], &digits, ".", kind.extension()].concat()
+}
+
+/// The offset that a segment file's name begins with.
+pub(in crate::log) fn base_of(name: &String) -> Option<Offset> {
+    let digits = name.get(..20)?;
+    let named =
+        digits.bytes().all(|b| b.is_ascii_digit()) && name.as_bytes().get(20) == Some(&b'.');
+    let base = digits.parse().ok().filter(|_| named).map(Offset::new)?;
+    debug_assert!(name.starts_with(&file_name(base, FileKind::Log)[..20]));
+    Some(base)
+}
+
+/// What the names of a segment's files end with behind the kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::log) enum Suffix {
+    /// Nothing: the files are part of the log.
+    #[default]
+    None,
+    /// Being written by the cleaner.
+    Cleaned,
+    /// Complete; takes the place of others.
+    Swap,
+    /// Waits for its removal.
+    Deleted,
+}
+
+impl Suffix {
+    /// As it stands in names.
+    pub(in crate::log) const fn text(self) -> &'static str {
+        match self {
+            Self::None => "",
+            Self::Cleaned => ".cleaned",
+            Self::Swap => ".swap",
+            Self::Deleted => ".deleted",
+        }
+    }
+}
+
+/// The files of one segment, opened when they are first needed.
+#[derive(Debug)]
+pub(in crate::log) struct SegmentFiles {
+    files: Arc<dyn FileSystem>,
+    base: Offset,
+    /// Which of the segments that the cleaner wrote in this life; 0 for others. Several may follow each other at one base, and
+    /// readers of an older one must not find the files of a newer one when both are deleted.
+    cleaned: u64,
+    opened: Mutex<Opened>,
+    pub(in crate::log) findings: Findings,
+}
+
+/// How many segments the cleaner has written.
+static CLEANED: AtomicU64 = AtomicU64::new(0);
+
+/// What the lock of a segment's files guards: where they lie, and which of them are open.
+#[derive(Debug)]
+pub(in crate::log) struct Opened {
+    /// Another one after a move.
+    directory: Arc<Path>,
+    /// What the files are called now.
+    suffix: Suffix,
+    log: Option<Arc<dyn File>>,
+    offset_index: Option<Arc<dyn File>>,
+    time_index: Option<Arc<dyn File>>,
+    is_sealed: bool,
+    /// Boxed, so that a closed segment pays for one pointer.
+    maps: Option<Box<IndexMaps>>,
+}
+
+impl SegmentFiles {
+    pub(in crate::log) fn new(
+        files: Arc<dyn FileSystem>,
+        directory: Arc<Path>,
+        base: Offset,
+    ) -> Self {
+        let opened = Mutex::new(Opened::closed(directory, Suffix::None));
+        Self { files, base, cleaned: 0, opened, findings: Findings::default() }
+    }
+
+    /// Files yet to be written, which take the place of others once they are complete.
+    pub(in crate::log) fn cleaned(
+        files: Arc<dyn FileSystem>,
+        directory: Arc<Path>,
+        base: Offset,
+    ) -> Self {
+        let opened = Mutex::new(Opened::closed(directory, Suffix::Cleaned));
+        let cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
+        Self { files, base, cleaned, opened, findings: Findings::default() }
+    }
+
+    /// Where a file of the segment lies now.
+    pub(in crate::log) fn path(&self, kind: FileKind) -> PathBuf {
+        let opened = self.opened.lock();
+        self.path_with(kind, &opened, opened.suffix)
+    }
+
+    /// Keeps everyone from opening the files.
+    pub(in crate::log) fn hold(&self) -> MutexGuard<'_, Opened> {
+        self.opened.lock()
+    }
+
+    fn path_with(&self, kind: FileKind, opened: &Opened, suffix: Suffix) -> PathBuf {
+        let (name, suffix_text) = (file_name(self.base, kind), suffix.text());
+        opened.directory.join(match suffix {
+            Suffix::Deleted if self.cleaned > 0 => format!("{name}.{}{suffix_text}", self.cleaned),
+            _ => name + suffix_text,
+        })
+    }
+
+    /// The open file; handles stay valid when the file is renamed or removed. Opens it if it is not: blocks then.
+    pub(in crate::log) fn open(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        let mut opened = self.opened.lock();
+        if let Some(Some(file)) = opened.slot(kind) {
+            return Ok(Arc::clone(file));
+        }
+        let path = self.path_with(kind, &opened, opened.suffix);
+        let Some(slot) = opened.slot(kind) else {
+            return self.open_existing(&path, OpenMode::ReadOnly);
+        };
+        Ok(Arc::clone(slot.insert(self.open_existing(&path, OpenMode::Existing)?)))
+    }
+
+    /// As [`SegmentFiles::open`]; for [`Access::Cached`] only what is open already.
+    pub(super) fn open_for(&self, access: Access, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        if access == Access::Blocking {
+            return self.open(kind);
+        }
+        // Held by somebody who opens or renames a file: not to be waited for.
+        let mut opened = self.opened.try_lock().ok_or(io::ErrorKind::WouldBlock)?;
+        let file = opened.slot(kind).and_then(|slot| slot.clone());
+        file.ok_or_else(|| io::ErrorKind::WouldBlock.into())
+    }
+
+    /// True if nothing is open, as far as can be told without waiting.
+    pub(in crate::log) fn are_closed(&self) -> bool {
+        self.opened.try_lock().is_some_and(|opened| opened.log.is_none())
+    }
+
+    /// A file for one look: it is not kept open.
+    pub(in crate::log) fn open_once(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        // Under the lock, so that it is not renamed meanwhile.
+        let opened = self.opened.lock();
+        self.open_existing(&self.path_with(kind, &opened, opened.suffix), OpenMode::ReadOnly)
+    }
+
+    /// Opens a file, and names it in the error if it is missing or a dangling symbolic link.
+    fn open_existing(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        self.files.open(path, mode).map_err(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                return error;
+            }
+            let target = self.files.link_target(path).ok().flatten();
+            let link = target.map(|target| format!(" is a symbolic link to {}", target.display()));
+            let message = format!("{}{}: {error}", path.display(), link.unwrap_or_default());
+            io::Error::new(error.kind(), message)
+        })
+    }
+
+    /// Records that the indexes no longer change, which allows them to be memory-mapped.
+    pub(in crate::log) fn mark_sealed(&self) {
+        self.opened.lock().is_sealed = true;
+    }
+
+    /// Adds the memory map, if there is one, to the open index `file` of this kind.
+    ///
+    /// Only a blocking lookup in a sealed segment gets a map: a page fault must not stall an async
+    /// thread. A map is kept only while the `.log` is open, so whatever closes the descriptors of
+    /// an idle, deleted or moved segment releases its maps too.
+    pub(super) fn with_map(
+        &self,
+        kind: FileKind,
+        file: Arc<dyn File>,
+        access: Access,
+    ) -> IndexFile {
+        if access == Access::Cached {
+            return IndexFile::unmapped(file, access);
+        }
+        let mut opened = self.opened.lock();
+        if !opened.is_sealed || opened.log.is_none() {
+            return IndexFile::unmapped(file, access);
+        }
+        opened.maps.get_or_insert_default().attach(kind, file)
+    }
+
+    /// A file of the segment for writing, created if there is none.
+    pub(in crate::log) fn open_or_create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        self.files.open(&self.path(kind), OpenMode::CreateOrKeep)
+    }
+
+    /// Creates a file of the segment, or empties it.
+    pub(in crate::log) fn create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        let file = self.files.open(&self.path(kind), OpenMode::CreateOrTruncate)?;
+        if let Some(slot) = self.opened.lock().slot(kind) {
+            *slot = Some(Arc::clone(&file));
+        }
+        Ok(file)
+    }
+
+    /// Lets go of the open files; readers that hold one keep it.
+    pub(in crate::log) fn close(&self) {
+        let mut opened = self.opened.lock();
+        opened.close();
+    }
+
+    /// Renames the files of these kinds that exist; their new names. The `.log` goes first, as in Kafka: a crash between two
+    /// renames then leaves no index without its log.
+    pub(in crate::log) fn rename(
+        &self,
+        kinds: &[FileKind],
+        to: Suffix,
+    ) -> io::Result<Vec<PathBuf>> {
+        let mut renamed = Vec::new();
+        // Held over the renames, so that a reader opens a file by the name that it has.
+        let mut opened = self.opened.lock();
+        for kind in kinds {
+            let (from, to) =
+                (self.path_with(*kind, &opened, opened.suffix), self.path_with(*kind, &opened, to));
+            match self.files.rename(&from, &to) {
+                Ok(()) => renamed.push(to),
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+                Err(e) => return Err(e),
+            }
+        }
+        opened.suffix = to;
+        Ok(renamed)
+    }
+
+    /// Removes the files that exist, whatever they are called now. The producer snapshot stays.
+    pub(in crate::log) fn remove(&self) -> io::Result<()> {
+        self.close();
+        for kind in FileKind::OF_A_SEGMENT {
+            self.files.remove_if_there(&self.path(kind))?;
+        }
+        Ok(())
+    }
+}
+
+impl Opened {
+    fn closed(directory: Arc<Path>, suffix: Suffix) -> Self {
+        Self {
+            directory,
+            suffix,
+            log: None,
+            offset_index: None,
+            time_index: None,
+            is_sealed: false,
+            maps: None,
+        }
+    }
+
+    fn close(&mut self) {
+        (self.log, self.offset_index, self.time_index) = (None, None, None);
+        self.maps = None;
+    }
+
+    /// The files lie elsewhere now.
+    pub(in crate::log) fn move_to(&mut self, directory: &Arc<Path>) {
+        self.close();
+        self.directory = Arc::clone(directory);
+    }
+
+    fn slot(&mut self, kind: FileKind) -> Option<&mut Option<Arc<dyn File>>> {
+        match kind {
+            FileKind::Log => Some(&mut self.log),
+            FileKind::OffsetIndex => Some(&mut self.offset_index),
+            FileKind::TimeIndex => Some(&mut self.time_index),
+            FileKind::TransactionIndex | FileKind::Snapshot => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::Disk;
+
+    #[test]
+    fn a_dangling_symbolic_link_is_reported_with_its_name_and_target() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let files = SegmentFiles::new(Arc::new(Disk), directory.path().into(), Offset::new(7));
+        std::os::unix::fs::symlink("unmounted/segment", files.path(FileKind::Log)).unwrap();
+        for opened in [files.open(FileKind::Log), files.open_once(FileKind::Log)] {
+            let error = opened.unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::NotFound);
+            let expected = "00000000000000000007.log is a symbolic link to unmounted/segment";
+            assert!(error.to_string().contains(expected), "{error}");
+        }
+    }
+}

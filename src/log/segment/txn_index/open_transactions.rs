@@ -1,0 +1,38 @@
+//! The set of open transactions that a scan of a segment maintains.
+
+use std::collections::{BTreeSet, HashMap};
+
+use crate::types::{Offset, ProducerId};
+
+/// The transactions that are open at one point of a log.
+#[derive(Clone, Debug, Default)]
+pub(in crate::log) struct OpenTransactions {
+    by_producer: HashMap<ProducerId, Offset>,
+    first_offsets: BTreeSet<Offset>,
+}
+
+impl OpenTransactions {
+    /// Opens a transaction at `offset`, unless the producer has one.
+    pub(in crate::log) fn add(&mut self, producer: ProducerId, offset: Offset) {
+        if *self.by_producer.entry(producer).or_insert(offset) == offset {
+            self.first_offsets.insert(offset);
+        }
+    }
+
+    /// Ends the producer's transaction; its first offset.
+    pub(in crate::log) fn remove(&mut self, producer: ProducerId) -> Option<Offset> {
+        let first_offset = self.by_producer.remove(&producer)?;
+        self.first_offsets.remove(&first_offset);
+        Some(first_offset)
+    }
+
+    /// Where the oldest begins.
+    pub(in crate::log) fn first_offset(&self) -> Option<Offset> {
+        self.first_offsets.first().copied()
+    }
+
+    /// Each with its first offset.
+    pub(in crate::log) fn iter(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
+        self.by_producer.iter().map(|(producer, first_offset)| (*producer, *first_offset))
+    }
+}

@@ -1,0 +1,67 @@
+//! Reads the entries of a `.txnindex` file.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::blocks::Block;
+use crate::env::File;
+use crate::log::codec::batch::crc32c;
+use crate::log::format::aborted_index::{self, AbortedEntry, ENTRY_LEN};
+use crate::log::segment::{FileKind, Segment};
+use crate::types::Offset;
+
+/// True if the transaction has a batch or its marker in `range`, or begins before and ends after it.
+pub(in crate::log) fn overlaps(entry: &AbortedEntry, range: &Range<Offset>) -> bool {
+    entry.last_offset >= range.start && entry.first_offset < range.end
+}
+
+/// All entries of a segment's transaction index, which must be there. Blocks.
+pub(in crate::log) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
+    let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
+    aborted_index::decode(&bytes, segment.base).map_err(invalid)
+}
+
+/// Reads the entries of a segment's file that overlap a range, a block at a time.
+pub(in crate::log) struct FileEntries<'a> {
+    segment: &'a Segment,
+    range: Range<Offset>,
+    file: Option<Arc<dyn File>>,
+    blocks: std::vec::IntoIter<Block>,
+    entries: std::vec::IntoIter<AbortedEntry>,
+}
+
+impl<'a> FileEntries<'a> {
+    pub(in crate::log) fn overlapping(segment: &'a Segment, range: Range<Offset>) -> Self {
+        let blocks = segment.aborts.state().blocks.overlapping(&range).into_iter();
+        Self { segment, range, file: None, blocks, entries: Vec::new().into_iter() }
+    }
+
+    /// The next entry, in the order of the markers. Blocks.
+    pub(in crate::log) fn next(&mut self) -> io::Result<Option<AbortedEntry>> {
+        loop {
+            if let Some(entry) = self.entries.find(|entry| overlaps(entry, &self.range)) {
+                return Ok(Some(entry));
+            }
+            let Some(block) = self.blocks.next() else { return Ok(None) };
+            self.entries = self.read(&block)?.into_iter();
+        }
+    }
+
+    fn read(&mut self, block: &Block) -> io::Result<Vec<AbortedEntry>> {
+        let file = match &self.file {
+            Some(file) => file,
+            None => self.file.insert(self.segment.files.open(FileKind::TransactionIndex)?),
+        };
+        let mut bytes = vec![0; block.entries().len() * ENTRY_LEN];
+        let len = file.read_at(&mut bytes, (block.entries().start * ENTRY_LEN) as u64)?;
+        if len < bytes.len() || crc32c(&bytes) != block.checksum {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        aborted_index::decode(&bytes, self.segment.base).map_err(invalid)
+    }
+}
+
+fn invalid(damage: aborted_index::AbortedIndexDamage) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, damage)
+}

@@ -1,0 +1,41 @@
+//! A transaction index that was rebuilt from the batches and is served from memory.
+
+use std::io;
+use std::ops::Range;
+
+use super::blocks::Blocks;
+use super::reader::overlaps;
+use crate::log::format::aborted_index::AbortedEntry;
+use crate::log::segment::checked_scan::CorruptBatch;
+use crate::types::Offset;
+
+/// What the batches of a segment say.
+#[derive(Debug)]
+pub(in crate::log) struct Searched {
+    /// In the order of their markers. Empty unless the file was lost, and then as large as it was.
+    pub(in crate::log) aborted: Vec<AbortedEntry>,
+    pub(in crate::log) blocks: Blocks,
+    /// No transaction that began below it ends in a later segment.
+    pub(in crate::log) stable_to: Offset,
+    /// The offset after the last batch that was searched.
+    pub(in crate::log) end: Offset,
+    /// Bytes of the segment at that time.
+    pub(in crate::log) len: u64,
+    /// What ended the search early.
+    pub(in crate::log) corrupt: Option<CorruptBatch>,
+}
+
+impl Searched {
+    /// Fails if a corrupt batch hides how a transaction in `range` has ended.
+    pub(in crate::log) fn overlapping(
+        &self,
+        range: &Range<Offset>,
+    ) -> io::Result<Vec<AbortedEntry>> {
+        if let Some(corrupt) = self.corrupt.filter(|_| self.stable_to < range.end) {
+            return Err(corrupt.into());
+        }
+        let blocks = self.blocks.overlapping(range).into_iter();
+        let entries = blocks.flat_map(|block| &self.aborted[block.entries()]);
+        Ok(entries.filter(|entry| overlaps(entry, range)).copied().collect())
+    }
+}

@@ -1,0 +1,46 @@
+//! Rolling a segment on a full disk, so that retention can delete it and free space.
+//!
+//! The segment is sealed without its indexes. Its time index is deleted, so that the next startup
+//! rebuilds the indexes instead of trusting incomplete ones.
+
+use std::io;
+
+use super::log::Log;
+use crate::log::segment::{FileKind, file_name};
+use crate::types::Timestamp;
+
+impl Log {
+    /// Seals the active segment if all of its records are deleted, so that retention can remove it.
+    pub(crate) fn roll_if_all_deleted(&mut self, now: Timestamp) -> io::Result<()> {
+        if self.log_start < self.log_end || self.active.position == 0 || self.failure.is_some() {
+            return Ok(());
+        }
+        self.roll_for_deletion(now)
+    }
+
+    /// Seals the active segment, which retention is about to delete. On a full disk it does without
+    /// the indexes, and if need be without the producer snapshot: a crash before the next snapshot
+    /// then forgets the producers whose records were all deleted.
+    pub(in crate::log) fn roll_for_deletion(&mut self, now: Timestamp) -> io::Result<()> {
+        match self.roll(now) {
+            Err(error) if is_disk_full(&error) => {}
+            rolled => return rolled,
+        }
+        let unsynced = self.active.finish_log()?;
+        let next = self.create_next_segment(now)?;
+        self.env.files.remove_if_there(&self.active.segment.files.path(FileKind::TimeIndex))?;
+        let sealed = self.active.sealed_without_time_index();
+        self.switch_segment(sealed, next, unsynced);
+        match self.snapshot_producers() {
+            Err(error) if is_disk_full(&error) => {
+                let snapshot = file_name(self.log_end, FileKind::Snapshot);
+                self.env.files.remove_if_there(&self.directory.join(snapshot))
+            }
+            written => written,
+        }
+    }
+}
+
+fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}

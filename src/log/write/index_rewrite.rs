@@ -1,0 +1,96 @@
+//! Persists the indexes that readers have rebuilt in memory. Only the appender writes index files.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::log::Log;
+use crate::log::format::aborted_index::AbortedEntry;
+use crate::log::segment::index_rebuild::ScannedIndex;
+use crate::log::segment::txn_index::rebuilt::Searched;
+use crate::log::segment::txn_index::state::Trust;
+use crate::log::segment::txn_index::writer::put_empty_index;
+use crate::log::segment::{FileKind, Segment, file_name};
+
+impl Log {
+    /// True if [`Log::save_searched_indexes`] has something to write.
+    pub fn has_searched_indexes(&self) -> bool {
+        let has_unsaved = |(_, segment): (usize, &Segment)| {
+            segment.has_unsaved_indexes() || unsaved_search(segment).is_some()
+        };
+        self.failure.is_none() && self.segments.holding(self.log_start).any(has_unsaved)
+    }
+
+    /// Writes the indexes that readers have found missing or damaged. A failure costs no more than another search after the
+    /// next start. Blocks; for a sync only where an index was lost.
+    pub fn save_searched_indexes(&mut self) {
+        if let Err(error) = self.rewrite_damaged_indexes().and_then(|()| self.save_searches()) {
+            tracing::warn!(directory = %self.directory.display(), %error, "writing a rebuilt index failed; it is used from memory");
+        }
+    }
+
+    /// Replaces the offset and time indexes that readers have found damaged. Blocks for a scan of
+    /// each such segment.
+    fn rewrite_damaged_indexes(&mut self) -> io::Result<()> {
+        if self.active.segment.has_unsaved_indexes() && self.active.position > 0 {
+            // The appender adds to the files of the active segment.
+            self.roll(self.env.clock.wall())?;
+        }
+        let interval = u64::try_from(self.settings.index_interval_bytes).unwrap_or(0);
+        for segment in self.segments.sealed.iter().filter(|s| s.has_unsaved_indexes()) {
+            let (base, index) =
+                (segment.base, ScannedIndex::of(segment, segment.sealed_len, interval)?);
+            if index.is_whole {
+                let offsets = index.offsets.iter().flat_map(|entry| entry.encode(base)).collect();
+                let times = index.times.iter().flat_map(|entry| entry.encode(base)).collect();
+                self.write_together(&[
+                    (&file_name(base, FileKind::OffsetIndex), offsets),
+                    (&file_name(base, FileKind::TimeIndex), times),
+                ])?;
+                segment.files.close();
+            }
+            segment.checks.is_unsaved.store(false, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    fn save_searches(&self) -> io::Result<()> {
+        for (_, segment) in self.segments.holding(self.log_start) {
+            let Some(searched) = unsaved_search(segment) else { continue };
+            self.write_index(segment, &searched.aborted)?;
+            if let Trust::Unusable { is_unsaved, .. } = &mut segment.aborts.state().trust {
+                *is_unsaved = false;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_index(&self, segment: &Segment, aborted: &[AbortedEntry]) -> io::Result<()> {
+        if aborted.is_empty() {
+            let file = segment.files.open_or_create(FileKind::TransactionIndex)?;
+            return if file.len()? == 0 { Ok(()) } else { file.set_len(0) };
+        }
+        // Whole or not at all: Kafka trusts one that is there.
+        let name = file_name(segment.base, FileKind::TransactionIndex);
+        self.write_together(&[(&name, aborted.iter().flat_map(AbortedEntry::encode).collect())])
+    }
+
+    /// In a log with transactions, spares the active segment the search after the next start.
+    pub(in crate::log) fn spare_search(&self) -> io::Result<()> {
+        let segment = &self.active.segment;
+        let is_known_empty = !segment.may_have_aborted(segment.base);
+        if is_known_empty && self.producers.have_seen_markers() {
+            put_empty_index(segment)?;
+        }
+        Ok(())
+    }
+}
+
+/// What a search has found, if it is complete and not yet in the file.
+fn unsaved_search(segment: &Segment) -> Option<Arc<Searched>> {
+    let state = segment.aborts.state();
+    let Trust::Unusable { searched: Some(searched), is_unsaved: true } = &state.trust else {
+        return None;
+    };
+    (state.last_appended < Some(searched.end)).then(|| Arc::clone(searched))
+}

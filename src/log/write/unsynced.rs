@@ -1,0 +1,33 @@
+//! The files and directories of a log that still need an fsync.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::env::File;
+
+/// What was written since the last sync.
+#[derive(Debug, Default)]
+pub(in crate::log) struct Unsynced {
+    /// The active `.log`.
+    pub(in crate::log) active: bool,
+    /// Everything else.
+    pub(in crate::log) files: Vec<Arc<dyn File>>,
+    /// Directories with new names.
+    pub(in crate::log) directories: Vec<PathBuf>,
+}
+
+impl Unsynced {
+    pub(in crate::log) fn is_empty(&self) -> bool {
+        !self.active && self.files.is_empty() && self.directories.is_empty()
+    }
+}
+
+/// Syncs a file. If that fails its cached pages are dropped, so that nobody reads from them what
+/// the disk does not have.
+pub(in crate::log) fn sync_or_drop_cache(file: &dyn File) -> io::Result<()> {
+    file.sync().inspect_err(|_| {
+        // The next recovery drops them again.
+        let _ = file.drop_cache();
+    })
+}
