@@ -1,4 +1,4 @@
-//! The real disk.
+//! The [`FileSystem`] of the operating system.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -18,7 +18,7 @@ use super::files::{
 use super::mapped::MappedFile;
 use crate::types::Timestamp;
 
-/// Files of the operating system.
+/// The real file system.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk;
 
@@ -153,7 +153,7 @@ fn to_stat(meta: &fs::Metadata) -> io::Result<FileStat> {
     Ok(FileStat { len_bytes: meta.len(), modified: Timestamp::new(modified_ms) })
 }
 
-/// A whole-file write lock as `fcntl` takes it.
+/// Describes a write lock on a whole file for `fcntl`.
 fn whole_file_lock() -> libc::flock {
     // SAFETY: flock is a plain C struct for which all zeros is a valid value.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
@@ -162,8 +162,8 @@ fn whole_file_lock() -> libc::flock {
     lock
 }
 
-/// An open-file-description lock: it conflicts with Kafka's classic record locks, but unlike those does not vanish when
-/// any other descriptor of the file is closed in this process.
+/// Takes an open-file-description lock. It conflicts with Kafka's classic record locks, but unlike
+/// those it is not released when this process closes another descriptor of the file.
 fn take_record_lock(file: &fs::File) -> io::Result<()> {
     let lock = whole_file_lock();
     // SAFETY: the descriptor is open and `lock` outlives the call.
@@ -171,7 +171,8 @@ fn take_record_lock(file: &fs::File) -> io::Result<()> {
     if result == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// The process that holds a classic lock; the system does not tell for open-file-description locks.
+/// Returns the process that holds a classic lock; the kernel reports none for open-file-description
+/// locks.
 fn record_lock_holder(file: &fs::File) -> Option<i32> {
     let mut lock = whole_file_lock();
     // SAFETY: the descriptor is open and `lock` outlives the call.
@@ -179,9 +180,10 @@ fn record_lock_holder(file: &fs::File) -> Option<i32> {
     (result == 0 && lock.l_pid > 0).then_some(lock.l_pid)
 }
 
-/// `cachestat`: pages of a range that are in the page cache, `None` where the system lacks the call (Linux before 6.5).
+/// Counts the cached pages of a range with `cachestat`; `None` if that is unavailable (before Linux
+/// 6.5).
 fn cached_pages(file: &fs::File, position: u64, len: u64) -> io::Result<Option<u64>> {
-    /// The same on all architectures.
+    /// The system call number, which is the same on all architectures.
     const CACHESTAT: libc::c_long = 451;
     #[repr(C)]
     struct Range {
@@ -196,7 +198,8 @@ fn cached_pages(file: &fs::File, position: u64, len: u64) -> io::Result<Option<u
         others: [u64; 4],
     }
     let (range, mut found) = (Range { position, len }, Found::default());
-    // SAFETY: the descriptor is open, `range` and `found` are laid out as the call wants them and outlive it.
+    // SAFETY: the descriptor is open, and `range` and `found` have the kernel's layout and outlive
+    // the call.
     let result = unsafe {
         libc::syscall(CACHESTAT, file.as_raw_fd(), &raw const range, &raw mut found, 0_u32)
     };
@@ -204,7 +207,7 @@ fn cached_pages(file: &fs::File, position: u64, len: u64) -> io::Result<Option<u
         return Ok(Some(found.cached));
     }
     match io::Error::last_os_error() {
-        // Missing, forbidden by a sandbox or for this file, or of no use on this kind of file.
+        // Any other error means that the call is missing, forbidden, or unsupported for this file.
         error if matches!(error.raw_os_error(), Some(libc::EBADF | libc::EIO)) => Err(error),
         _ => Ok(None),
     }
@@ -299,7 +302,8 @@ impl File for DiskFile {
     }
 
     fn begin_sync(&self) {
-        // SAFETY: the descriptor is open; no memory is passed. A failure shows in the sync that follows.
+        // SAFETY: the descriptor is open and no memory is passed. The following sync reports any
+        // failure.
         unsafe {
             libc::sync_file_range(self.0.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE);
         }
@@ -319,13 +323,13 @@ impl File for DiskFile {
             | libc::SYNC_FILE_RANGE_WRITE
             | libc::SYNC_FILE_RANGE_WAIT_AFTER;
         let (from, len) = (position.cast_signed(), len_bytes.cast_signed());
-        // SAFETY: the descriptor is open; the call takes nothing but numbers.
+        // SAFETY: the descriptor is open and no memory is passed.
         let result = unsafe { libc::sync_file_range(self.0.as_raw_fd(), from, len, flags) };
         if result == 0 {
             return Ok(());
         }
         match io::Error::last_os_error() {
-            // A file system without it.
+            // The file system does not support the call.
             error if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::ESPIPE)) => Ok(()),
             error => Err(error),
         }
@@ -356,7 +360,7 @@ fn resident(read: Result<usize, Errno>, wanted: usize) -> io::Result<Option<usiz
     }
 }
 
-/// Goes on with `write`, a `pwritev`, until all of `left` lies from `at` on.
+/// Repeats `write`, a `pwritev`, until all of `left` has been written at position `at`.
 fn write_all_parts(
     mut left: &mut [io::IoSlice<'_>],
     mut at: u64,
@@ -407,7 +411,7 @@ mod tests {
     fn what_was_written_is_cached_and_what_is_not_there_is_not() {
         let directory = tempfile::TempDir::new().expect("a directory");
         let file = Disk.open(&directory.path().join("f"), OpenMode::CreateNew).expect("new");
-        file.write_all_at(&[7; 10_000], 0).expect("room");
+        file.write_all_at(&[7; 10_000], 0).expect("written");
         assert_eq!(file.cached(0, 10_000).expect("open"), Cached::All);
         assert_eq!(file.cached(4_095, 2).expect("open"), Cached::All);
         assert_eq!(file.cached(5_000, 0).expect("open"), Cached::All);

@@ -1,5 +1,5 @@
-//! The disk as the engine sees it. [`Disk`](super::Disk) is the real one; tests put a simulated one in its place that
-//! loses what was not synced.
+//! The file system interface. [`Disk`](super::Disk) is the real implementation; tests substitute a
+//! simulated one that loses unsynced data.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,7 +10,8 @@ use std::sync::Arc;
 use super::mapped::MappedFile;
 use crate::types::Timestamp;
 
-/// How a file is opened. Files are always readable and writable; positions are the caller's (no append mode).
+/// How a file is opened. Every mode but `ReadOnly` allows writes. There is no append mode: callers
+/// give explicit positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// Must exist.
@@ -19,9 +20,9 @@ pub enum OpenMode {
     ReadOnly,
     /// Must not exist.
     CreateNew,
-    /// Created if missing, kept as it is otherwise.
+    /// Created if missing, otherwise left unchanged.
     CreateOrKeep,
-    /// Created if missing, emptied otherwise.
+    /// Created if missing, otherwise truncated.
     CreateOrTruncate,
 }
 
@@ -35,16 +36,16 @@ pub enum EntryKind {
     Directory,
 }
 
-/// One name in a directory.
+/// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirEntry {
     /// The name without its path; names that are not UTF-8 are shown with replacement characters.
     pub name: String,
-    /// What it is.
+    /// Whether it is a file or a directory.
     pub kind: EntryKind,
 }
 
-/// Size and age of a file.
+/// The length and modification time of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStat {
     /// Length in bytes.
@@ -53,7 +54,7 @@ pub struct FileStat {
     pub modified: Timestamp,
 }
 
-/// Room on a volume.
+/// The capacity and free space of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
     /// Size of the volume in bytes.
@@ -62,7 +63,7 @@ pub struct DiskSpace {
     pub usable_bytes: u64,
 }
 
-/// Why a lock file could not be taken.
+/// Why a lock file could not be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Another process holds it.
@@ -70,7 +71,7 @@ pub enum LockError {
     Held {
         /// The lock file.
         path: PathBuf,
-        /// The holder where the system tells.
+        /// The process that holds the lock, if the kernel reports it.
         pid: Option<i32>,
     },
     /// It could not be opened or locked.
@@ -78,7 +79,7 @@ pub enum LockError {
     Io {
         /// The lock file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -86,37 +87,40 @@ pub enum LockError {
 /// A held lock; dropping it releases it.
 pub trait FileLock: Send + Sync + Debug {}
 
-/// Names: directories, renames, locks. Every call may block on the disk and belongs on a blocking thread.
+/// Operations on paths: directories, renames and locks. Every call may block, so none may run on an
+/// async thread.
 pub trait FileSystem: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Creates a directory and its parents; an existing one is fine.
+    /// Creates a directory and its parents. Succeeds if it already exists.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Renames a file or directory, replacing a file of that name. Durable only after [`FileSystem::sync_dir`].
+    /// Renames a file or directory, replacing a file of that name. Durable only after
+    /// [`FileSystem::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory with all it holds.
+    /// Removes a directory and all its contents.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// The names in a directory, in no order.
+    /// Lists a directory, in no particular order.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Size and age of a file, `None` if there is none.
+    /// Returns the metadata of a file, or `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<FileStat>>;
-    /// Takes an exclusive `fcntl` record lock over the whole file, creating it if needed: the kind that Kafka takes.
+    /// Takes an exclusive `fcntl` record lock on the whole file, creating it if necessary. It
+    /// conflicts with the lock that Kafka takes.
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError>;
-    /// Would [`FileSystem::lock`] find the lock free? Creates nothing.
+    /// Checks whether [`FileSystem::lock`] would find the lock free, without creating the file.
     fn probe_lock(&self, path: &Path) -> Result<(), LockError> {
         let _ = path;
         Ok(())
     }
-    /// Where `path` points if it is a symbolic link; `None` if it is anything else or missing.
+    /// Returns the target of a symbolic link; `None` if `path` is missing or not a link.
     fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         let _ = path;
         Ok(None)
     }
-    /// Room on the volume of `path`.
+    /// Returns the space on the volume that contains `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;
 
     /// Identifies this boot of the machine, and with it the page cache; `None` where unknown.
@@ -124,7 +128,7 @@ pub trait FileSystem: Send + Sync + Debug {
         None
     }
 
-    /// The whole content of a file, `None` if there is none.
+    /// Reads a whole file; `None` if it does not exist.
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         match self.open(path, OpenMode::ReadOnly) {
             Ok(file) => file.read_all().map(Some),
@@ -142,7 +146,7 @@ pub trait FileSystem: Send + Sync + Debug {
         }
     }
 
-    /// Removes a file that may be gone already.
+    /// Removes a file, and succeeds if it does not exist.
     fn remove_if_there(&self, path: &Path) -> io::Result<()> {
         match self.remove_file(path) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
@@ -154,37 +158,39 @@ pub trait FileSystem: Send + Sync + Debug {
 /// How much of a range of a file is in the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cached {
-    /// All of it: a moment later too, unless memory runs short just then.
+    /// The whole range is cached, and stays so unless memory pressure evicts it.
     All,
-    /// Not all of it.
+    /// At least one page is not cached.
     Part,
-    /// The system does not tell.
+    /// The kernel cannot tell.
     Unknown,
 }
 
-/// An open file. Reads and writes name their position and may be mixed from several threads.
-#[expect(clippy::len_without_is_empty, reason = "nobody asks whether a file is empty")]
+/// An open file. Reads and writes are positional, and may run concurrently on several threads.
+#[expect(clippy::len_without_is_empty, reason = "no caller needs is_empty")]
 pub trait File: Send + Sync + Debug {
     /// Writes all of `bytes` at `position`; after an error any prefix may have been written.
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
-    /// As [`File::write_all_at`] for `head` and, right behind it, `body`: one system call where the system has it (`pwritev`).
+    /// As [`File::write_all_at`] for `head` followed by `body`, with one system call where possible
+    /// (`pwritev`).
     fn write_both_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
         self.write_all_at(&[head, body].concat(), position)
     }
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
-    /// As [`File::read_at`], but only what is in the page cache: `None` if the disk would have to be asked. Never blocks.
+    /// As [`File::read_at`], but only from the page cache; returns `None` if the read would need
+    /// the disk. Never blocks.
     fn read_resident_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>>;
-    /// How much of `len` bytes from `position` on the page cache holds. Never blocks.
+    /// Reports whether `len` bytes at `position` are in the page cache. Never blocks.
     fn cached(&self, position: u64, len: usize) -> io::Result<Cached> {
         let _ = (position, len);
         Ok(Cached::Unknown)
     }
-    /// Reads through this handle ask the disk for no more than they want (`POSIX_FADV_RANDOM`). Best effort.
+    /// Disables read-ahead for this handle (`POSIX_FADV_RANDOM`). Best effort.
     fn stop_reading_ahead(&self) {}
-    /// Drops the file's clean pages from the page cache (`POSIX_FADV_DONTNEED`), so that later reads
-    /// come from the disk. After a failed sync Linux keeps pages that were never written and marks
-    /// them clean. Dirty pages stay: sync first.
+    /// Drops the file's clean pages from the page cache (`POSIX_FADV_DONTNEED`), so that later
+    /// reads come from the disk. After a failed sync Linux keeps pages that were never written and
+    /// marks them clean. Dirty pages stay: sync first.
     fn drop_cache(&self) -> io::Result<()> {
         Ok(())
     }
@@ -197,32 +203,36 @@ pub trait File: Send + Sync + Debug {
     }
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Cuts or extends the file.
+    /// Truncates or extends the file.
     fn set_len(&self, len_bytes: u64) -> io::Result<()>;
-    /// Has the system begin to write what is dirty, and waits for nothing: files that are synced one after the other then share what
-    /// the first sync costs. Best effort.
+    /// Starts write-back of the dirty pages without waiting, so that files that are synced in
+    /// sequence share the cost of the first sync. Best effort.
     fn begin_sync(&self) {}
-    /// `fdatasync`. A failure is final: what was written since the last success may be lost whatever a retry says.
+    /// `fdatasync`. A failure is fatal: data written since the last success may be lost even if a
+    /// retry succeeds.
     fn sync(&self) -> io::Result<()>;
-    /// Sets the time of the last modification, which stands for the age of records without timestamps. Not durable before
-    /// the system writes it back.
+    /// Sets the modification time, which retention uses for records without timestamps. The change
+    /// is not synced.
     fn set_modified(&self, to: Timestamp) -> io::Result<()>;
-    /// Waits until what was written there is on its way through the disk's queue, without making it durable: a later sync finds little
-    /// left. An error is that of the disk. Where the system has no such call it does nothing. Blocks.
+    /// Writes the range back to the device and waits, without making it durable, so that a later
+    /// sync has little left to do. An error is a disk error. Does nothing where unsupported.
+    /// Blocks.
     fn write_back(&self, _position: u64, _len_bytes: u64) -> io::Result<()> {
         Ok(())
     }
 
-    /// Reserves room for `len_bytes` from `position` on without changing the length; best effort except for a full disk.
+    /// Preallocates `len_bytes` at `position` without changing the file's length (`fallocate`).
+    /// Does nothing where unsupported, but reports a full disk.
     fn reserve(&self, position: u64, len_bytes: u64) -> io::Result<()>;
-    /// Lends pages from `position` on to a socket instead of copying them (`sendfile`): the bytes that it took, 0 at the end of
-    /// the file. Blocks on what is not cached; a file of which [`File::cached`] knows nothing need not be able to.
+    /// Sends bytes from `position` to a socket with zero-copy (`sendfile`). Returns the bytes sent,
+    /// or 0 at the end of the file. Blocks on uncached pages. A file for which [`File::cached`]
+    /// returns `Unknown` need not support it.
     fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
         let _ = (socket, position, len);
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// The whole content.
+    /// Reads the whole file.
     fn read_all(&self) -> io::Result<Vec<u8>> {
         let len = usize::try_from(self.len()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
         let mut bytes = vec![0; len];
@@ -232,8 +242,9 @@ pub trait File: Send + Sync + Debug {
     }
 }
 
-/// Replaces the content of `path` so that a crash leaves the old or the new one: temporary file, sync, rename, sync of the
-/// directory. The temporary name is Kafka's, `<path>.tmp`.
+/// Replaces the content of `path` so that a crash leaves either the old or the new content: writes
+/// and syncs a temporary file, renames it and syncs the directory. The temporary name is Kafka's,
+/// `<path>.tmp`.
 pub fn write_atomically(files: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");

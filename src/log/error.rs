@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::types::TopicId;
 
-/// Why a checked batch could not be appended. The log is as before.
+/// Why a validated batch could not be appended. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// OUT_OF_ORDER_SEQUENCE_NUMBER.
@@ -20,10 +20,11 @@ pub enum AppendError {
     /// TRANSACTION_COORDINATOR_FENCED.
     #[error("{0}")]
     CoordinatorFenced(String),
-    /// KAFKA_STORAGE_ERROR; the disk is full, or no further file may be opened. Retried until there is room again.
-    #[error("the log has no room to grow: {0}")]
+    /// KAFKA_STORAGE_ERROR, retriable: disk space, file descriptors or producer state memory are
+    /// exhausted.
+    #[error("cannot append: out of disk space, file descriptors or memory: {0}")]
     NoRoom(io::Error),
-    /// KAFKA_STORAGE_ERROR, for good.
+    /// KAFKA_STORAGE_ERROR; the log has failed permanently.
     #[error("writing the log failed: {0}")]
     Io(io::Error),
 }
@@ -33,32 +34,16 @@ pub enum AppendError {
 pub enum OpenError {
     /// The disk failed.
     #[error("opening the log in {} failed: {source}", .directory.display())]
-    Io {
-        /// Where.
-        directory: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// What recovery wrote could not be synced. That is final for the whole disk.
+    Io { directory: PathBuf, source: io::Error },
+    /// What recovery wrote could not be synced. This is fatal for the whole log directory.
     #[error("syncing the recovered log in {} failed: {source}", .directory.display())]
-    Sync {
-        /// Where.
-        directory: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// A file that must be valid is not.
+    Sync { directory: PathBuf, source: io::Error },
+    /// A required file is corrupt or missing.
     #[error("{} is damaged: {reason}", .file.display())]
-    Damaged {
-        /// Which.
-        file: PathBuf,
-        /// In words.
-        reason: String,
-    },
-    /// The directory was left by another topic, one of the same name that was deleted.
+    Damaged { file: PathBuf, reason: String },
+    /// The directory belongs to another topic, such as a deleted one of the same name.
     #[error("{} belongs to topic {found}", .directory.display())]
     OtherTopic {
-        /// Where.
         directory: PathBuf,
         /// The id in its `partition.metadata`.
         found: TopicId,

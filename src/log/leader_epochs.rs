@@ -1,18 +1,18 @@
-//! Which leader epoch wrote which offsets (Kafka's `LeaderEpochFileCache`).
+//! The leader epoch cache: the start offset of each leader epoch (Kafka's `LeaderEpochFileCache`).
 //!
-//! Immutable: a change makes a new list, which the view shares with readers.
+//! Immutable: a change creates a new list, which the view shares with readers.
 
 use super::format::leader_epochs::EpochStart;
 use crate::types::{LeaderEpoch, Offset};
 
-/// Epochs with their starts; both rise.
+/// Leader epochs with their start offsets; both increase strictly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Epochs {
     entries: Vec<EpochStart>,
 }
 
 impl Epochs {
-    /// From a checkpoint, whose decoder has checked that both rise.
+    /// From a checkpoint, whose decoder has verified the order.
     pub(super) fn new(entries: Vec<EpochStart>) -> Self {
         Self { entries }
     }
@@ -30,14 +30,16 @@ impl Epochs {
         epoch > self.latest().unwrap_or(LeaderEpoch::NONE)
     }
 
-    /// With a newer epoch that begins at `start`. Epochs that wrote nothing below it are forgotten.
+    /// Returns a copy with a newer epoch that starts at `start`. Epochs without records below that
+    /// offset are dropped.
     pub(super) fn with(&self, epoch: LeaderEpoch, start: Offset) -> Self {
         debug_assert!(self.is_newer(epoch));
         let before = self.entries.iter().filter(|entry| entry.start < start);
         Self { entries: before.copied().chain([EpochStart { epoch, start }]).collect() }
     }
 
-    /// Cut to `start..end`: the epoch that `start` lies in begins there, and epochs that begin at or behind `end` go.
+    /// Returns a copy truncated to `start..end`. The epoch that contains `start` now starts there,
+    /// and epochs that start at or after `end` are dropped.
     pub(super) fn cut(&self, start: Offset, end: Offset) -> Self {
         let first = self.entries.partition_point(|entry| entry.start <= start).saturating_sub(1);
         let kept = self.entries.iter().skip(first).filter(|entry| entry.start < end);
@@ -45,14 +47,15 @@ impl Epochs {
         Self { entries: moved.collect() }
     }
 
-    /// The epoch that `offset` was written in.
+    /// The epoch in which `offset` was written.
     pub(super) fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|index| self.entries[index].epoch)
     }
 
-    /// End of the largest known epoch at or below `epoch`, with that epoch (Kafka's `endOffsetFor`). For an epoch before the
-    /// first known one: itself, and where the first known one begins.
+    /// Returns the largest known epoch at or below `epoch`, and its end offset (Kafka's
+    /// `endOffsetFor`). For an epoch older than all known ones, returns that epoch and the start
+    /// offset of the first known one.
     pub(super) fn end_of(
         &self,
         epoch: LeaderEpoch,

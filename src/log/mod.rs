@@ -1,7 +1,21 @@
-//! The log engine: batches, segments, indexes, append, read, recovery, retention, producer state.
+//! The log engine: the storage of one partition in Kafka's on-disk format.
 //!
-//! A [`Log`] belongs to one appender at a time (`&mut self`); everyone else reads the [`LogView`] it publishes, which is
-//! immutable. Nothing here knows the network, tokio or other partitions.
+//! A [`Log`] belongs to one appender at a time (`&mut self`); all other threads read the immutable
+//! [`LogView`] that it publishes. Nothing here depends on the network, tokio or other partitions.
+//!
+//! The modules form layers; each imports only from the rows above its own.
+//!
+//! | modules | content |
+//! |---|---|
+//! | `codec`, `error`, `slice` | record batch encoding; error and result types |
+//! | `format`, `validation` | index and checkpoint formats; stateless checks of a produced batch |
+//! | `segment`, `leader_epochs` | one segment with its indexes; the leader epoch cache |
+//! | `producer_state` | sequences, transactions, verification and snapshots |
+//! | `tail` | the in-memory cache of the newest batches |
+//! | `read` | the view: fetches, timestamp lookups and aborted transactions |
+//! | `write` | the log: append, roll, sync and retention |
+//! | `recovery`, `compaction` | opening a log and rebuilding its state; the log cleaner |
+//! | `moving`, `repair` | future logs in another log directory; offline repair |
 
 mod codec;
 pub mod compaction;

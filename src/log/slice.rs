@@ -1,4 +1,4 @@
-//! Bytes of a log on their way to a socket.
+//! The result of a read: references to log bytes that can be sent without copying.
 
 use std::sync::Arc;
 
@@ -7,33 +7,25 @@ use smallvec::SmallVec;
 
 use crate::env::File;
 
-/// A run of bytes of one segment.
+/// A contiguous range of one segment.
 #[derive(Clone, Debug)]
 pub enum Part {
-    /// In memory, shared with the tail of the log.
+    /// Bytes shared with the tail cache.
     Shared(Bytes),
-    /// In a file, below an end that is never cut again while the part lives.
-    File {
-        /// The segment's `.log`.
-        file: Arc<dyn File>,
-        /// Where it begins.
-        position: u64,
-        /// Bytes.
-        len: usize,
-    },
+    /// A range of a `.log` file, which is not truncated while the part exists.
+    File { file: Arc<dyn File>, position: u64, len: usize },
 }
 
-/// What a read returns: whole batches from the first on, possibly a cut one at the end, as Kafka sends them.
+/// Consecutive batches. As in Kafka's fetch responses, the last one may be partial.
 #[derive(Clone, Debug, Default)]
 pub struct Slice {
-    /// In order.
     pub parts: SmallVec<[Part; 2]>,
     /// Sum of the parts' lengths.
     pub len: usize,
 }
 
 impl Slice {
-    /// True if any of it has to come from a file.
+    /// True if any part must be read from a file.
     pub fn is_in_file(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::File { .. }))
     }

@@ -12,8 +12,8 @@
 //! | 21 | attributes i16 | | 57 | records count i32 |
 //! | 23 | last offset delta i32 | | 61 | records |
 //!
-//! Base offset and leader epoch lie outside the checksum, so a leader sets them without touching the rest. Attributes and
-//! max timestamp lie inside it.
+//! The checksum does not cover the base offset and leader epoch, so a leader sets them without
+//! recomputing it. It covers the attributes and the max timestamp.
 
 use crate::config::{Codec, TimestampType};
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
@@ -41,7 +41,7 @@ const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
 
-/// The 61 bytes in front of the records.
+/// The 61-byte header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's message format")]
 pub struct BatchHeader {
@@ -60,14 +60,14 @@ pub struct BatchHeader {
     pub records_count: i32,
 }
 
-/// Codec bits 5 to 7 of the attributes, which no Kafka defines.
+/// A codec id from 5 to 7, which Kafka does not define.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Unknown compression type id: {0}")]
 pub struct UnknownCodec(pub u8);
 
 impl BatchHeader {
-    /// Reads the fields as they stand; `None` if there are fewer than [`HEADER_LEN`] bytes. Checks nothing, not even the
-    /// magic: see [`super::scan`] for framing and checksum.
+    /// Parses the fields without validating any, not even the magic; see [`super::scan`] for
+    /// framing and checksums. Returns `None` for fewer than [`HEADER_LEN`] bytes.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; HEADER_LEN] = bytes.first_chunk()?;
         Some(Self {
@@ -90,7 +90,7 @@ impl BatchHeader {
         })
     }
 
-    /// Writes the fields as they stand, the CRC included.
+    /// Writes the fields unchanged, including the CRC.
     pub fn write(&self, to: &mut [u8; HEADER_LEN]) {
         to[0..8].copy_from_slice(&self.base_offset.get().to_be_bytes());
         to[8..12].copy_from_slice(&self.batch_length.to_be_bytes());
@@ -107,17 +107,17 @@ impl BatchHeader {
         to[57..61].copy_from_slice(&self.records_count.to_be_bytes());
     }
 
-    /// Bytes of the whole batch; 0 if the length field is negative.
+    /// The size of the whole batch; 0 if the length field is negative.
     pub fn size(&self) -> usize {
         usize::try_from(self.batch_length).map_or(0, |length| length + LENGTH_PREFIX)
     }
 
-    /// Offset of the last record the batch ever had; compaction may have removed it since.
+    /// The offset of the batch's original last record, which compaction may have removed.
     pub fn last_offset(&self) -> Offset {
         Offset::new(self.base_offset.get().saturating_add(i64::from(self.last_offset_delta)))
     }
 
-    /// Sequence of the last record, −1 if the batch has none. After 2³¹−1 comes 0.
+    /// The sequence number of the last record, or −1 if the batch has none. Wraps from 2³¹−1 to 0.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
@@ -125,12 +125,10 @@ impl BatchHeader {
         increment_sequence(self.base_sequence, self.last_offset_delta.max(0))
     }
 
-    /// How the records are compressed.
     pub fn codec(&self) -> Result<Codec, UnknownCodec> {
         codec_of(self.attributes)
     }
 
-    /// Whose clock the record timestamps show.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -139,7 +137,7 @@ impl BatchHeader {
         }
     }
 
-    /// The header as [`set_timestamps`] leaves it, but for the checksum.
+    /// The header as [`set_timestamps`] would leave it, except for the checksum.
     pub(in crate::log) fn with_timestamps(
         mut self,
         timestamp_type: TimestampType,
@@ -153,23 +151,23 @@ impl BatchHeader {
         self
     }
 
-    /// Part of a transaction: data of it, or its marker.
+    /// True for transactional data and for transaction markers.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Holds control records (transaction markers and the like), which consumers do not see.
+    /// True for control batches, such as transaction markers, which applications do not see.
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
 
-    /// Has a producer id, so takes part in idempotence.
+    /// True if the batch is from an idempotent or transactional producer.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id.get() >= 0
     }
 
-    /// The same without records, as compaction leaves it for its producer's sake (Kafka's `writeEmptyHeader`); the checksum
-    /// is yet to be set.
+    /// The header of the empty batch that compaction retains for the producer state (Kafka's
+    /// `writeEmptyHeader`). The caller must set the checksum.
     pub(in crate::log) fn emptied(self) -> Self {
         Self {
             batch_length: (HEADER_LEN - LENGTH_PREFIX) as i32,
@@ -180,20 +178,20 @@ impl BatchHeader {
         }
     }
 
-    /// The same with a time from which on its tombstones and its marker may go; the record timestamps must be written
-    /// relative to it.
+    /// Sets the time after which the batch's tombstones and marker may be removed. Record
+    /// timestamps must be encoded relative to it.
     pub(in crate::log) fn with_delete_horizon(self, horizon: Timestamp) -> Self {
         Self { attributes: self.attributes | DELETE_HORIZON, base_timestamp: horizon, ..self }
     }
 
-    /// When the cleaner may drop the tombstones of this batch, if it has set that time; it then stands in the place of the
-    /// base timestamp.
+    /// The time after which the cleaner may remove this batch's tombstones, if set. It is stored in
+    /// place of the base timestamp.
     pub fn delete_horizon(&self) -> Option<Timestamp> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 }
 
-/// `sequence` moved on by `by` records, both not negative; after 2³¹−1 comes 0 (Kafka's `incrementSequence`).
+/// Adds two non-negative numbers, wrapping from 2³¹−1 to 0 (Kafka's `incrementSequence`).
 pub fn increment_sequence(sequence: i32, by: i32) -> i32 {
     debug_assert!(sequence >= 0 && by >= 0);
     sequence.wrapping_add(by) & i32::MAX
@@ -211,7 +209,7 @@ pub fn codec_of(attributes: i16) -> Result<Codec, UnknownCodec> {
     }
 }
 
-/// The attributes of a batch.
+/// Encodes the attributes field.
 pub(in crate::log) fn make_attributes(
     codec: Codec,
     timestamp_type: TimestampType,
@@ -237,15 +235,15 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     ::crc32c::crc32c(bytes)
 }
 
-/// The checksum that the batch must carry.
+/// Computes the checksum of a whole batch.
 ///
 /// # Panics
-/// If `batch` is shorter than a header: framing comes first.
+/// If `batch` is shorter than a header.
 pub fn compute_crc(batch: &[u8]) -> u32 {
     crc32c(&batch[AT_ATTRIBUTES..])
 }
 
-/// Sets what the leader assigns, in a whole batch of magic 2. The checksum does not cover it.
+/// Sets the base offset and leader epoch of a magic 2 batch. The checksum does not cover them.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.
@@ -254,17 +252,18 @@ pub fn set_offset_and_epoch(batch: &mut [u8], base_offset: Offset, epoch: Leader
     batch[AT_LEADER_EPOCH..AT_LEADER_EPOCH + 4].copy_from_slice(&epoch.get().to_be_bytes());
 }
 
-/// Sets whose time a whole batch of magic 2 shows, and its largest timestamp: for LogAppendTime that is the timestamp of
-/// every record. Renews the checksum.
+/// Sets the timestamp type and max timestamp of a whole magic 2 batch, and recomputes its checksum.
+/// With LogAppendTime, the max timestamp applies to every record.
 ///
 /// # Panics
 /// If `batch` is shorter than a header.
 pub fn set_timestamps(batch: &mut [u8], timestamp_type: TimestampType, max_timestamp: Timestamp) {
-    let (head, records) = batch.split_first_chunk_mut().expect("framing comes first");
+    let (head, records) =
+        batch.split_first_chunk_mut().expect("the batch is at least as long as a header");
     set_timestamps_apart(head, records, timestamp_type, max_timestamp);
 }
 
-/// As [`set_timestamps`], for a header that does not lie before its records.
+/// As [`set_timestamps`], for a header that is stored separately from its records.
 pub(in crate::log) fn set_timestamps_apart(
     head: &mut [u8; HEADER_LEN],
     records: &[u8],

@@ -1,5 +1,5 @@
-//! Builds batches of magic 2, for those who write records themselves: coordinators, the metadata journal, recompression,
-//! the command line's producer, tests.
+//! Builds magic 2 batches, for the coordinators, the metadata journal, recompression, the command
+//! line producer and tests.
 
 use std::io;
 
@@ -14,7 +14,8 @@ use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 #[cfg(test)]
 mod tests;
 
-/// What a batch says beside its records. The default is what a client without idempotence sends, uncompressed.
+/// The header fields of a batch to build. The default is an uncompressed batch of a non-idempotent
+/// producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's message format")]
 pub struct BatchTemplate {
@@ -52,7 +53,7 @@ pub type HeaderField<'a> = (&'a [u8], Option<&'a [u8]>);
 #[derive(Debug)]
 pub struct BatchBuilder {
     template: BatchTemplate,
-    /// Room for the header, then the records uncompressed.
+    /// Space for the header, followed by the uncompressed records.
     bytes: Vec<u8>,
     body: Vec<u8>,
     count: i32,
@@ -61,7 +62,6 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch.
     pub fn new(template: BatchTemplate) -> Self {
         Self {
             template,
@@ -115,7 +115,7 @@ impl BatchBuilder {
         self.count
     }
 
-    /// Bytes so far: what the batch will have if it is not compressed.
+    /// The size of the batch so far, before compression.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -125,7 +125,7 @@ impl BatchBuilder {
         self.count == 0
     }
 
-    /// The whole batch, checksum included. Fails only if compressing does, for want of memory.
+    /// Returns the whole batch with its checksum. Fails only if compression runs out of memory.
     ///
     /// # Panics
     /// If there are no records, or 2 GiB of them.

@@ -1,8 +1,9 @@
-//! The four codecs of record batches, in the framings that Kafka's clients use (`org.apache.kafka.common.compress`).
+//! The four compression codecs of record batches, in the framings that Kafka's clients use
+//! (`org.apache.kafka.common.compress`).
 //!
-//! gzip is RFC 1952, snappy is xerial's block framing (a bare block is read too), lz4 is the LZ4 frame with independent
-//! blocks, zstd is RFC 8878. Decompression goes piece by piece into a buffer of the caller, who decides when it has seen
-//! enough: sizes that the bytes declare are never trusted with memory.
+//! gzip is RFC 1952, snappy is xerial's block framing (a raw block is accepted too), lz4 is the LZ4
+//! frame with independent blocks, and zstd is RFC 8878. Decompression is incremental, into a buffer
+//! whose size the caller controls: no declared size is trusted for an allocation.
 
 mod gzip;
 mod lz4;
@@ -18,16 +19,16 @@ use crate::config::Codec;
 
 pub use lz4::HeaderChecksum;
 
-/// Room that a stream codec is given at least, each time it is asked for more. A zstd frame that fits is decompressed in one
-/// go, without a copy.
+/// The minimum output space that a streaming codec gets per call. A zstd frame that fits is
+/// decompressed in one pass, without a copy.
 const PIECE_LEN: usize = 128 * 1024;
 
-/// How to compress: a codec and its level, as `compression.<codec>.level`.
+/// A codec and its level (`compression.<codec>.level`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compression {
-    /// The codec.
     pub codec: Codec,
-    /// gzip −1 or 1 to 9, zstd −131072 to 22. There is but one lz4 here, which is Kafka's at its default level.
+    /// gzip: −1 or 1 to 9. zstd: −131072 to 22. Ignored for lz4, which always uses the equivalent
+    /// of Kafka's default level.
     pub level: i32,
 }
 
@@ -42,7 +43,7 @@ impl Compression {
         Self { codec, level }
     }
 
-    /// Compresses `records`. Fails only for want of memory.
+    /// Compresses `records`. Fails only if memory runs out.
     pub fn compress(self, records: &[u8]) -> io::Result<Vec<u8>> {
         match self.codec {
             Codec::None => Ok(records.to_vec()),
@@ -57,23 +58,15 @@ impl Compression {
 /// Why bytes cannot be decompressed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
-    /// They were not made by the codec, or were cut.
+    /// The data is malformed or truncated.
     #[error("{codec:?} data is corrupt: {reason}")]
-    Corrupt {
-        /// The codec.
-        codec: Codec,
-        /// In words.
-        reason: String,
-    },
-    /// They hold more than allowed.
+    Corrupt { codec: Codec, reason: String },
+    /// The decompressed size exceeds the limit.
     #[error("the records decompress to more than {limit} bytes")]
-    TooLarge {
-        /// Allowed.
-        limit: usize,
-    },
+    TooLarge { limit: usize },
 }
 
-/// Decompresses piece by piece.
+/// An incremental decompressor.
 pub struct Decompressor<'a>(Stream<'a>);
 
 enum Stream<'a> {
@@ -85,7 +78,7 @@ enum Stream<'a> {
 }
 
 impl<'a> Decompressor<'a> {
-    /// Begins to decompress `input`.
+    /// Starts to decompress `input`.
     pub fn new(codec: Codec, input: &'a [u8]) -> Result<Self, DecompressError> {
         Ok(Self(match codec {
             Codec::None => Stream::Stored(input),
@@ -96,13 +89,13 @@ impl<'a> Decompressor<'a> {
         }))
     }
 
-    /// As `new` for lz4, with its header checked as asked.
+    /// As `new` for lz4, with a choice of header checksum.
     pub fn lz4(input: &'a [u8], checksum: HeaderChecksum) -> Result<Self, DecompressError> {
         Ok(Self(Stream::Lz4(lz4::Stream::new(input, checksum)?)))
     }
 
-    /// Appends some more bytes to `to`, how many is up to the codec: what fits its spare room or `PIECE_LEN`, or one
-    /// block. False at the end.
+    /// Appends the next output to `to`: depending on the codec, as much as fits its spare capacity
+    /// or `CHUNK_LEN`, or one block. Returns false at the end.
     pub fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
         match &mut self.0 {
             Stream::Stored(bytes) => {
@@ -116,7 +109,8 @@ impl<'a> Decompressor<'a> {
         }
     }
 
-    /// About the most memory that `to` and the codec itself have filled once [`Decompressor::read_more`] has been called with it.
+    /// An approximate upper bound for the memory that `to` and the codec use after the next
+    /// [`Decompressor::read_more`].
     pub fn held_bytes_max(&self, to: &Vec<u8>) -> usize {
         let piece = room_for_piece(to);
         let more = match &self.0 {
@@ -129,7 +123,7 @@ impl<'a> Decompressor<'a> {
         to.len() + more
     }
 
-    /// All that is left, if it is no more than `limit` bytes.
+    /// Decompresses the rest; fails if it exceeds `limit` bytes.
     pub fn read_all(mut self, limit: usize) -> Result<Vec<u8>, DecompressError> {
         let mut out = Vec::new();
         while self.read_more(&mut out)? {
@@ -141,12 +135,13 @@ impl<'a> Decompressor<'a> {
     }
 }
 
-/// Makes room for one more piece.
+/// Reserves capacity for one more chunk.
 fn reserve_piece(to: &mut Vec<u8>) {
     to.reserve_exact(room_for_piece(to));
 }
 
-/// The spare room of `to` when it is given to a codec. It grows by a quarter: a codec fills all of it.
+/// The spare capacity that `to` has when it is passed to a codec. It grows by only a quarter,
+/// because a codec fills all of it.
 fn room_for_piece(to: &Vec<u8>) -> usize {
     let spare = to.capacity() - to.len();
     if spare >= PIECE_LEN { spare } else { PIECE_LEN.max(to.len() / 4) }

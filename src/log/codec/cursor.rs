@@ -1,30 +1,29 @@
-//! Reads integers off the front of bytes; every read is checked against what is left.
+//! A bounds-checked reader of integers and byte strings, and the matching varint writers.
 
-/// What a [`Cursor`] cannot read.
+/// Why a [`Cursor`] read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CursorError {
     /// The bytes end before the value does.
-    #[error("the bytes end too early")]
+    #[error("unexpected end of data")]
     Short,
     /// A variable-length integer that does not fit its type.
     #[error("a variable-length integer is too long")]
     Varint,
 }
 
-/// The bytes not yet read.
+/// A position in a byte slice.
 #[derive(Clone, Copy, Debug)]
 pub struct Cursor<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Cursor<'a> {
-    /// Reads from the start of `bytes`.
     #[inline(always)]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    /// What is left.
+    /// The unread bytes.
     #[inline(always)]
     pub fn rest(&self) -> &'a [u8] {
         self.rest
@@ -94,7 +93,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The value and what follows it. Not a method: a cursor whose address a call takes can't stay in registers.
+/// Returns the value and the remaining bytes. This is not a method, because a cursor whose address
+/// is passed to a call cannot stay in registers.
 #[cold]
 fn long_leb128(bytes: &[u8], len_max: usize) -> Result<(u64, &[u8]), CursorError> {
     let mut value = 0u64;
@@ -129,7 +129,7 @@ pub fn put_len(to: &mut Vec<u8>, len: usize) {
     put_varint(to, i32::try_from(len).expect("no part of a batch has 2 GiB"));
 }
 
-/// Appends bytes behind their length, which is −1 for null.
+/// Appends length-prefixed bytes; the length is −1 for null.
 pub fn put_nullable(to: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         Some(bytes) => {
@@ -140,7 +140,7 @@ pub fn put_nullable(to: &mut Vec<u8>, bytes: Option<&[u8]>) {
     }
 }
 
-/// Bytes that [`put_varlong`] appends, and [`put_varint`] for values of 32 bits.
+/// The number of bytes that [`put_varlong`] appends, or [`put_varint`] for a 32-bit value.
 pub fn varlong_len(value: i64) -> usize {
     let raw = ((value << 1) ^ (value >> 63)) as u64;
     (64 - (raw | 1).leading_zeros()).div_ceil(7) as usize

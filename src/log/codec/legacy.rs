@@ -1,13 +1,15 @@
-//! Message sets of magic 0 and 1, as old Kafka wrote them (`LegacyRecord`, `AbstractLegacyRecordBatch`). They are read from
-//! disk and served as they are; nothing writes them.
+//! Message sets of magic 0 and 1, as old Kafka wrote them (`LegacyRecord`,
+//! `AbstractLegacyRecordBatch`). They are read from disk and served as they are; nothing writes
+//! them.
 //!
 //! ```text
 //! offset i64 · size i32 · CRC-32 u32 of what follows it · magic i8 · attributes i8 · [timestamp i64, magic 1]
 //! · key size i32 (-1 null), key · value size i32 (-1 null), value
 //! ```
 //!
-//! A compressed wrapper is such a message whose value holds others, compressed as one. Its offset is that of the last of them.
-//! Inside, magic 0 stores offsets as they are, magic 1 relative to the first; both follow from the wrapper's.
+//! A wrapper is a message whose value is a compressed message set. Its offset is that of the last
+//! inner message. Inner offsets are absolute in magic 0, and relative in magic 1, where the
+//! wrapper's offset determines the base.
 
 use super::batch::codec_of;
 use super::compress::{DecompressError, Decompressor, HeaderChecksum};
@@ -21,78 +23,65 @@ mod tests;
 
 const LOG_APPEND_TIME: i8 = 0x08;
 
-/// One message.
+/// A decoded message; a key or value of `None` is null.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LegacyRecord<'a> {
-    /// Its offset in the partition.
     pub offset: Offset,
     /// −1 for magic 0.
     pub timestamp: Timestamp,
-    /// `None` is null.
     pub key: Option<&'a [u8]>,
-    /// `None` is null.
     pub value: Option<&'a [u8]>,
 }
 
-/// Why a message, or what is wrapped in it, cannot be read; the texts are Kafka's where it has one.
+/// Why a message or its inner messages cannot be read. The texts are Kafka's where it has one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LegacyDamage {
-    /// Batches of magic 2 are no legacy messages.
+    /// The magic is neither 0 nor 1.
     #[error("Invalid magic used in LegacyRecord: {0}")]
     Magic(i8),
     /// A length points beyond the message.
     #[error("Record is corrupt: {0}")]
     Field(#[from] CursorError),
-    /// Codecs 4 to 7 came later or never.
+    /// Codec ids 4 to 7 are not valid in these formats.
     #[error("Unknown compression type id: {0}")]
     Codec(u8),
     /// The wrapped messages cannot be decompressed.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// A wrapper wraps nothing.
+    /// A wrapper has a null value.
     #[error("Found invalid compressed record set with null value (magic = {0})")]
     NullValue(i8),
-    /// A wrapper wraps nothing.
+    /// A wrapper has no inner messages.
     #[error("Found invalid compressed record set with no inner records")]
     Empty,
-    /// Wrappers hold messages of their own magic.
+    /// An inner message has a different magic than its wrapper.
     #[error("Compressed message magic {inner} does not match wrapper magic {wrapper}")]
-    InnerMagic {
-        /// Of a wrapped message.
-        inner: i8,
-        /// Of the wrapper.
-        wrapper: i8,
-    },
-    /// Wrappers do not nest.
+    InnerMagic { inner: i8, wrapper: i8 },
+    /// An inner message is itself compressed.
     #[error("Inner messages must not be compressed")]
     Nested,
-    /// Relative offsets that lead below zero.
+    /// The relative offsets imply a negative base offset.
     #[error(
         "Found invalid wrapper offset in compressed v1 message set, wrapper offset '{wrapper}' is less than the last inner message offset '{inner}' and it is not zero."
     )]
-    WrapperOffset {
-        /// Of the wrapper.
-        wrapper: i64,
-        /// Of its last message.
-        inner: i64,
-    },
+    WrapperOffset { wrapper: i64, inner: i64 },
 }
 
-/// The messages that one stored message stands for: itself, or those wrapped in it. All were looked at once already, so
-/// iterating cannot fail.
+/// The messages of one stored entry: the message itself, or the inner messages of a wrapper. They
+/// have been validated, so iteration cannot fail.
 #[derive(Clone, Debug)]
 pub struct LegacyMessages<'a> {
     single: Option<LegacyRecord<'a>>,
     wrapped: Vec<u8>,
     base: i64,
     timestamp_type: TimestampType,
-    /// Stands for the timestamp of each, if the broker set it.
+    /// With LogAppendTime, the timestamp of every message.
     append_time: Option<Timestamp>,
 }
 
 impl<'a> LegacyMessages<'a> {
-    /// Reads a stored message of magic 0 or 1; wrapped ones are decompressed to at most `decompressed_bytes_max`. Does not
-    /// verify its checksum.
+    /// Reads a stored message of magic 0 or 1; wrapped ones are decompressed to at most
+    /// `decompressed_bytes_max`. Does not verify its checksum.
     pub fn read(
         batch: &StoredBatch<'a>,
         decompressed_bytes_max: usize,
@@ -109,7 +98,7 @@ impl<'a> LegacyMessages<'a> {
         }
     }
 
-    /// In offset order.
+    /// Iterates in offset order.
     pub fn iter(&self) -> impl Iterator<Item = LegacyRecord<'_>> {
         let mut from = Cursor::new(&self.wrapped);
         let wrapped = std::iter::from_fn(move || {
@@ -120,12 +109,12 @@ impl<'a> LegacyMessages<'a> {
         self.single.into_iter().chain(wrapped)
     }
 
-    /// Offset of the first.
+    /// The offset of the first message.
     pub fn base_offset(&self) -> Offset {
         self.iter().next().map_or(Offset::NONE, |record| record.offset)
     }
 
-    /// Whose clock the timestamps show; the producer's for magic 0, which has none.
+    /// The timestamp type; CreateTime for magic 0, which has no timestamps.
     pub fn timestamp_type(&self) -> TimestampType {
         self.timestamp_type
     }
@@ -161,7 +150,8 @@ impl<'a> LegacyMessages<'a> {
     }
 }
 
-/// What the relative offsets of magic 1 are relative to. Old librdkafka sent wrappers with offset 0.
+/// The base of the relative offsets of magic 1. Old versions of librdkafka sent wrappers with
+/// offset 0.
 fn base_of(wrapper: i64, last_inner: i64) -> Result<i64, LegacyDamage> {
     if wrapper == 0 {
         return Ok(0);
@@ -170,7 +160,8 @@ fn base_of(wrapper: i64, last_inner: i64) -> Result<i64, LegacyDamage> {
     base.ok_or(LegacyDamage::WrapperOffset { wrapper, inner: last_inner })
 }
 
-/// Looks at every wrapped message; the offset field of the last. A cut one at the end is left out, as in Kafka.
+/// Validates every inner message, and returns the offset field of the last. As in Kafka, a
+/// truncated final message is ignored.
 fn last_wrapped_offset(wrapped: &[u8], magic: i8) -> Result<i64, LegacyDamage> {
     let mut from = Cursor::new(wrapped);
     let mut last = None;
@@ -187,7 +178,7 @@ fn last_wrapped_offset(wrapped: &[u8], magic: i8) -> Result<i64, LegacyDamage> {
     last.ok_or(LegacyDamage::Empty)
 }
 
-/// Offset field and bytes, from the checksum on, of the message at the cursor.
+/// Reads the next message's offset field and its bytes from the checksum on.
 fn next_message<'a>(from: &mut Cursor<'a>) -> Result<(i64, &'a [u8]), CursorError> {
     let offset = from.i64()?;
     let size = usize::try_from(from.i32()?).map_err(|_| CursorError::Short)?;

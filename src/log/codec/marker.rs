@@ -1,6 +1,8 @@
-//! The control batch that ends a transaction in a partition (Kafka's `ControlRecordType`, `EndTransactionMarker`).
+//! Transaction markers: the control batches that commit or abort a transaction in a partition
+//! (Kafka's `ControlRecordType` and `EndTransactionMarker`).
 //!
-//! One record. Key: version i16 (0), type i16 (0 abort, 1 commit). Value: version i16 (0), coordinator epoch i32.
+//! A marker has one record. Key: version i16 (0), type i16 (0 abort, 1 commit). Value: version i16
+//! (0), coordinator epoch i32.
 
 use std::io;
 
@@ -12,7 +14,7 @@ use crate::types::{Marker, Outcome, Timestamp};
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
-/// The whole batch of a marker, at offset 0 and without a leader epoch as batches are before they are appended.
+/// Builds the batch for a transaction marker. The append assigns its offset and leader epoch.
 pub fn build_marker(marker: &Marker, now: Timestamp) -> io::Result<Vec<u8>> {
     let kind = match marker.outcome {
         Outcome::Abort => ABORT,
@@ -33,8 +35,8 @@ pub fn build_marker(marker: &Marker, now: Timestamp) -> io::Result<Vec<u8>> {
     builder.build()
 }
 
-/// Reads the marker out of a whole control batch; `None` if it holds another kind of control record, or none at all as
-/// after compaction.
+/// Parses the transaction marker in a whole control batch. Returns `None` for another kind of
+/// control record, or if compaction has removed the record.
 pub(in crate::log) fn read_marker(header: &BatchHeader, batch: &[u8]) -> Option<EndMarker> {
     if !header.is_control() || header.records_count < 1 {
         return None;
@@ -55,7 +57,7 @@ pub(in crate::log) fn read_marker(header: &BatchHeader, batch: &[u8]) -> Option<
     Some(EndMarker { outcome, coordinator_epoch })
 }
 
-/// What the record in a control batch of a transaction says.
+/// The content of a transaction marker's control record (Kafka's `EndTransactionMarker`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) struct EndMarker {
     pub(in crate::log) outcome: Outcome,

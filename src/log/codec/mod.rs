@@ -1,10 +1,12 @@
-//! Encoding and decoding of record batches. Pure functions over bytes, with no I/O.
+//! Encoding and decoding of record batches. Pure functions over bytes; only `scan::resync` reads a
+//! file.
 //!
 //! - [`batch`], [`record`]: the layout of a magic 2 batch header and of its records.
 //! - [`scan`]: batch framing and checksums for every magic; [`legacy`]: magic 0 and 1.
 //! - [`reader`], `stored_records`: record iteration with streaming decompression.
 //! - [`builder`], `marker`: building data batches and transaction markers.
-//! - [`compress`]: gzip, snappy, lz4 and zstd. `cursor`: the bounds-checked byte reader.
+//! - [`compress`]: gzip, snappy, lz4 and zstd.
+//! - `cursor`: the bounds-checked byte reader.
 
 pub mod batch;
 pub mod builder;

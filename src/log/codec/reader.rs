@@ -1,7 +1,8 @@
-//! Reads the records of a batch, compressed or not, without ever holding all of it decompressed.
+//! Reads the records of a batch without holding all of it in decompressed form.
 //!
-//! A compressed batch goes through a window that holds the record being read and what came out of the codec with it. It
-//! grows to the largest record, as its bytes arrive. The window of a finished reader is kept for the next one of its thread.
+//! A compressed batch passes through a window that holds the current record and whatever the codec
+//! produced with it. The window grows to the largest record as its bytes arrive, and is reused by
+//! the next reader on the same thread.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -16,15 +17,16 @@ use crate::env::{ByteBudget, GrowingPermit, NotCovered};
 #[cfg(test)]
 mod tests;
 
-/// A window above this is given back, so that one large record does not hold memory for ever.
+/// A larger window is not reused, so that one large record does not pin memory forever.
 const WINDOW_KEPT_MAX: usize = 256 * 1024;
 
-/// Bytes of window and codec that a thread may hold without counting them: enough for the batches of 1 MB that clients make, which so
-/// are checked however full the budget is. The threads are bounded.
+/// Window and codec memory that a thread may use outside the budget. It suffices for the 1 MB
+/// batches that clients send, so these are validated even when the budget is exhausted. The number
+/// of threads is bounded.
 const HELD_BYTES_FREE: usize = 1536 * 1024;
 
-/// Most bytes that a stored batch may decompress to: it was checked when it was appended. They pass through a window, so this
-/// bounds time, not memory.
+/// The maximum decompressed size of a stored batch, which was validated when it was appended.
+/// Records pass through a window, so this bounds time, not memory.
 pub(in crate::log) const STORED_BYTES_MAX: usize = i32::MAX as usize;
 
 thread_local! {
@@ -35,29 +37,29 @@ thread_local! {
 /// Why the records of a batch cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadRecordError {
-    /// They are not what the header says, or no records at all.
+    /// The records are malformed or contradict the header.
     #[error(transparent)]
     Damage(#[from] RecordDamage),
-    /// Compressed with something that does not exist.
+    /// The codec is unknown.
     #[error(transparent)]
     Codec(#[from] UnknownCodec),
-    /// They cannot be decompressed, or only to more than allowed.
+    /// Decompression failed or exceeded the limit.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
     /// A record is larger than allowed once it is decompressed. The text is Kafka's.
     #[error("Invalid record size: {size} exceeds the configured maximum record size of {limit}.")]
     RecordTooLarge {
-        /// As the record says.
+        /// The declared size.
         size: usize,
         /// `max.decompressed.message.bytes`.
         limit: usize,
     },
-    /// The budget has no room for what is held of them.
+    /// The memory budget does not allow the window or the copies.
     #[error("cannot decompress or recompress the batch: {0}")]
     Memory(#[from] NotCovered),
 }
 
-/// The records of one batch of magic 2, in order. Ends behind the first error.
+/// Iterates over the records of one magic 2 batch. Ends after the first error.
 pub struct RecordReader<'a> {
     source: Source<'a>,
     left: i32,
@@ -72,9 +74,9 @@ enum Source<'a> {
 struct Packed<'a> {
     stream: Decompressor<'a>,
     window: Vec<u8>,
-    /// Where in the window the next record begins.
+    /// The position of the next record in the window.
     at: usize,
-    /// Came out of the codec so far.
+    /// Bytes decompressed so far.
     decompressed: usize,
     limit: usize,
     record_limit: usize,
@@ -84,7 +86,7 @@ struct Packed<'a> {
     copies: usize,
 }
 
-/// Hands each record of a batch to `look`, in order.
+/// Calls `visit` for each record of a batch, in order.
 pub(in crate::log) fn each_record(
     header: &BatchHeader,
     records: &[u8],
@@ -95,7 +97,8 @@ pub(in crate::log) fn each_record(
 }
 
 impl<'a> RecordReader<'a> {
-    /// Reads `records`, what follows the header in its batch; compressed ones to no more than `decompressed_bytes_max`.
+    /// Reads `records`, the bytes after the header. Compressed records may expand to at most
+    /// `decompressed_bytes_max`.
     pub fn new(
         header: &BatchHeader,
         records: &'a [u8],
@@ -118,7 +121,8 @@ impl<'a> RecordReader<'a> {
         Ok(Self { source, left: header.records_count, ended: false })
     }
 
-    /// Refuses larger records of a compressed batch, before they are decompressed (`max.decompressed.message.bytes`).
+    /// Rejects larger records in a compressed batch before decompressing them
+    /// (`max.decompressed.message.bytes`).
     pub fn with_record_bytes_max(mut self, record_bytes_max: usize) -> Self {
         if let Source::Packed(packed) = &mut self.source {
             packed.record_limit = record_bytes_max;
@@ -126,7 +130,7 @@ impl<'a> RecordReader<'a> {
         self
     }
 
-    /// Counts what window and codec hold against `budget`, before they take it.
+    /// Charges window and codec memory to `budget` before allocating it.
     pub fn with_budget(mut self, budget: Option<&'a Arc<ByteBudget>>) -> Self {
         if let Source::Packed(packed) = &mut self.source {
             packed.memory = GrowingPermit::of(budget);
@@ -134,8 +138,9 @@ impl<'a> RecordReader<'a> {
         self
     }
 
-    /// Counts also `copies` times all that is decompressed, for a caller who keeps it. One permit covers both: two could each be
-    /// within their limit, and never be granted together.
+    /// Also charges `copies` times the decompressed size, for a caller that keeps the records. One
+    /// permit covers both, since two could each be within the limit and yet never be granted
+    /// together.
     pub fn counting_copies(mut self, copies: usize) -> Self {
         if let Source::Packed(packed) = &mut self.source {
             packed.copies = copies;
@@ -143,7 +148,7 @@ impl<'a> RecordReader<'a> {
         self
     }
 
-    /// Hands each record to `look`, in order, up to the first error. Faster than [`RecordReader::next`].
+    /// Calls `visit` for each record up to the first error. Faster than [`RecordReader::next`].
     pub fn for_each(mut self, mut look: impl FnMut(&Record<'_>)) -> Result<(), ReadRecordError> {
         if let (Source::Plain(from), false) = (&self.source, self.ended) {
             for record in Records::new(from.rest(), self.left) {
@@ -160,8 +165,8 @@ impl<'a> RecordReader<'a> {
         Ok(())
     }
 
-    /// The next record, borrowed until the one after it.
-    #[expect(clippy::should_implement_trait, reason = "an iterator cannot lend")]
+    /// Returns the next record, which is borrowed until the following call.
+    #[expect(clippy::should_implement_trait, reason = "the record borrows from the reader")]
     pub fn next(&mut self) -> Option<Result<Record<'_>, ReadRecordError>> {
         if self.left <= 0 || self.ended {
             return self.end().map(Err);
@@ -178,7 +183,7 @@ impl<'a> RecordReader<'a> {
     fn end(&mut self) -> Option<ReadRecordError> {
         let rest = match &mut self.source {
             Source::Plain(from) => from.rest(),
-            // Also sees the checksum that some codecs have at their end.
+            // This also verifies the trailing checksum of codecs that have one.
             Source::Packed(packed) if !self.ended => match packed.rest() {
                 Ok(rest) => rest,
                 Err(error) => {
@@ -203,8 +208,8 @@ impl Packed<'_> {
         Ok(record)
     }
 
-    /// Walks up to `most` records that lie whole in the window, where they lie; how many. Whatever is cut or wrong is left to
-    /// [`Packed::next`].
+    /// Visits up to `max` records that are complete in the window, in place, and returns their
+    /// number. An incomplete or malformed record is left to [`Compressed::next`].
     fn each_in_window(&mut self, most: i32, look: &mut impl FnMut(&Record<'_>)) -> i32 {
         let mut rest = &self.window[self.at..];
         let mut count = 0;
@@ -221,7 +226,8 @@ impl Packed<'_> {
         count
     }
 
-    /// Whether the window goes on with a whole record, or with what no further bytes make one.
+    /// True if the window continues with a complete record, or with bytes that no further input can
+    /// make valid.
     fn holds_record(&self) -> Result<bool, ReadRecordError> {
         let mut from = Cursor::new(&self.window[self.at..]);
         match from.varint() {
@@ -240,7 +246,7 @@ impl Packed<'_> {
         }
     }
 
-    /// What is left of the window, having looked for more.
+    /// Returns the rest of the window, refilling it first if it is empty.
     fn rest(&mut self) -> Result<&[u8], ReadRecordError> {
         while !self.at_end && self.at == self.window.len() {
             self.refill()?;

@@ -1,4 +1,4 @@
-//! Records inside a batch of magic 2 (Kafka's `DefaultRecord`): reading them where they lie.
+//! Records inside a batch of magic 2 (Kafka's `DefaultRecord`), parsed in place.
 //!
 //! ```text
 //! length varint · attributes i8 · timestamp delta varlong · offset delta varint
@@ -6,8 +6,8 @@
 //! · header count varint · per header: key length varint, key · value length varint (-1 null), value
 //! ```
 //!
-//! Nothing is copied or allocated. Every length is checked against the bytes that are there, so a count that the bytes
-//! cannot hold ends the walk at once.
+//! Nothing is copied or allocated. Every length is checked against the bytes that are there, so a
+//! count that the bytes cannot hold ends the iteration at once.
 
 use super::batch::BatchHeader;
 use super::cursor::{
@@ -24,9 +24,9 @@ mod tests;
 pub struct Record<'a> {
     /// No bit is defined.
     pub attributes: i8,
-    /// To be added to the batch's base timestamp.
+    /// Relative to the batch's base timestamp.
     pub timestamp_delta: i64,
-    /// To be added to the batch's base offset.
+    /// Relative to the batch's base offset.
     pub offset_delta: i32,
     /// `None` is null.
     pub key: Option<&'a [u8]>,
@@ -36,52 +36,42 @@ pub struct Record<'a> {
     pub headers: Headers<'a>,
 }
 
-/// Headers of a record; walked once already, so iterating cannot fail.
+/// The headers of a record. They have been validated, so iteration cannot fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headers<'a> {
     count: usize,
     bytes: &'a [u8],
 }
 
-/// What a record cannot be like; the texts are Kafka's.
+/// Why a record is malformed. The texts are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordDamage {
-    /// The records end before their count does.
+    /// There are fewer records than the header declares.
     #[error("Incorrect declared batch size, premature EOF reached")]
     Missing,
     /// Bytes follow the last record.
     #[error("Incorrect declared batch size, records still remaining in file")]
     Trailing,
-    /// The batch says it holds fewer than no records.
+    /// The record count is negative.
     #[error("Found invalid record count {0} in magic v2 batch")]
     Count(i32),
-    /// The length of a record is below zero.
+    /// The length of a record is negative.
     #[error("Invalid record size: {0} is negative.")]
     NegativeSize(i32),
-    /// The length of a record points beyond the records.
+    /// A record extends beyond the end of the batch.
     #[error(
         "Invalid record size: expected {size} bytes in record payload, but instead the buffer has only {remaining} remaining bytes."
     )]
-    BeyondEnd {
-        /// As declared.
-        size: i32,
-        /// Bytes left.
-        remaining: usize,
-    },
+    BeyondEnd { size: i32, remaining: usize },
     /// The fields take fewer bytes than the length says.
     #[error(
         "Invalid record size: expected to read {size} bytes in record payload, but instead read {read}"
     )]
-    Size {
-        /// As declared.
-        size: i32,
-        /// Bytes of the fields.
-        read: usize,
-    },
-    /// A field goes beyond the length of the record, or is no number.
+    Size { size: i32, read: usize },
+    /// A field extends beyond the end of the record, or has an invalid varint.
     #[error("Found invalid record structure: {0}")]
     Field(#[from] CursorError),
-    /// Fewer than no headers, or more than the bytes can hold.
+    /// The header count is negative or too large for the remaining bytes.
     #[error("Found invalid number of record headers {0}")]
     HeaderCount(i32),
     /// Header keys are never null.
@@ -117,7 +107,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Its bytes behind its length.
+    /// The encoded size, without the length prefix.
     fn body_len(&self) -> usize {
         let lens = [self.key, self.value].map(|field| nullable_len(field));
         1 + varlong_len(self.timestamp_delta)
@@ -127,7 +117,7 @@ impl<'a> Record<'a> {
             + self.headers.bytes.len()
     }
 
-    /// Appends it, with its length in front.
+    /// Appends the encoded record with its length prefix.
     pub(in crate::log) fn write(&self, to: &mut Vec<u8>) {
         put_len(to, self.body_len());
         to.push(self.attributes.cast_unsigned());
@@ -139,13 +129,14 @@ impl<'a> Record<'a> {
         to.extend_from_slice(self.headers.bytes);
     }
 
-    /// Its offset in the partition.
+    /// The absolute offset of the record.
     #[inline]
     pub fn offset(&self, batch: &BatchHeader) -> Offset {
         Offset::new(batch.base_offset.get().saturating_add(i64::from(self.offset_delta)))
     }
 
-    /// Its timestamp: the batch's, if the broker set it. Wraps as Kafka's sum does.
+    /// The timestamp of the record; with LogAppendTime, that of the batch. Overflow wraps, as in
+    /// Kafka.
     #[inline]
     pub fn timestamp(&self, batch: &BatchHeader) -> Timestamp {
         match batch.timestamp_type() {
@@ -158,20 +149,17 @@ impl<'a> Record<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// No headers.
     pub const NONE: Headers<'static> = Headers { count: 0, bytes: &[] };
 
-    /// How many.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// True if there are none.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Key and value of each, in order.
+    /// Iterates over the keys and values in order.
     pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone {
         let mut from = Cursor::new(self.bytes);
         (0..self.count).map_while(move |_| Self::read_one(&mut from).ok())
@@ -188,7 +176,7 @@ impl<'a> Headers<'a> {
         Ok(headers)
     }
 
-    /// With a cursor of its own, so that the caller's stays in registers.
+    /// Uses its own cursor, so that the caller's stays in registers.
     fn at_start_of(bytes: &'a [u8], count: i32) -> Result<Self, RecordDamage> {
         let mut from = Cursor::new(bytes);
         // A header has two bytes or more.
@@ -217,12 +205,13 @@ fn nullable<'a>(from: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, CursorError> 
     }
 }
 
-/// Bytes of a length and what it is the length of.
+/// The encoded size of a length-prefixed field.
 fn nullable_len(field: Option<&[u8]>) -> usize {
     field.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())
 }
 
-/// The records in uncompressed bytes, which they must fill exactly. Ends behind the first error.
+/// Iterates over uncompressed records, which must fill the bytes exactly. Ends after the first
+/// error.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     from: Cursor<'a>,
@@ -252,7 +241,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// What is wrong behind the last record, said once.
+/// Returns the error for the state after the last record, if any, and only once.
 pub(in crate::log) fn end_of_records(
     ended: &mut bool,
     left: i32,

@@ -1,8 +1,8 @@
-//! Walks stored batches of any magic, as recovery, reads and index searches do (Kafka's `FileLogInputStream`,
-//! `ByteBufferLogInputStream`).
+//! Iterates over stored batches of any magic, for recovery, reads and index lookups (Kafka's
+//! `FileLogInputStream` and `ByteBufferLogInputStream`).
 //!
-//! Framing and verification are two steps: a scan looks at lengths and magic alone, so that a reader who trusts its own
-//! log pays for nothing more; [`StoredBatch::verify`] adds the checksum. Pure functions over bytes.
+//! Framing and verification are separate steps. A scan reads only lengths and magic, so that a
+//! reader that trusts the log pays for nothing more; [`StoredBatch::verify`] checks the checksum.
 
 use super::batch::{BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
@@ -11,43 +11,39 @@ pub(crate) mod resync;
 #[cfg(test)]
 mod tests;
 
-/// Bytes up to and including the magic, which lies at the same place in all three formats.
+/// Bytes up to and including the magic, which has the same position in all three formats.
 pub const MAGIC_END: usize = 17;
 
-/// Least value of the length field: an empty message of magic 0.
+/// The minimum value of the length field for each magic.
 const LENGTH_MIN: [i32; 3] = [14, 22, (HEADER_LEN - LENGTH_PREFIX) as i32];
 
-/// What stands at the start of some bytes.
+/// The result of framing the start of a byte slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// A whole batch of this many bytes, framed but not verified.
+    /// A complete batch of this many bytes, not yet verified.
     Whole(usize),
-    /// A batch that goes on behind the bytes: this many are needed to learn more. At the end of a file it is a torn tail,
-    /// which is cut off without complaint. It says nothing about whether so many bytes exist: compare with the file.
+    /// An incomplete batch; this many bytes are needed to continue. At the end of a file this is a
+    /// torn tail. The size is unverified, so compare it with the file's length.
     Partial(usize),
-    /// No batch can begin like this.
+    /// The bytes cannot be the start of a batch.
     Corrupt(FramingError),
 }
 
-/// Why no batch can begin with some bytes.
+/// Why bytes cannot be the start of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FramingError {
-    /// The length field is below what its magic needs. Zeros, as in a preallocated tail, look like this.
+    /// The length field is below the minimum for its magic. Zeros, as in a preallocated tail, give
+    /// this error.
     #[error("found record size {size} smaller than minimum record overhead ({minimum})")]
-    SizeTooSmall {
-        /// The length field.
-        size: i32,
-        /// The least that it may be.
-        minimum: i32,
-    },
+    SizeTooSmall { size: i32, minimum: i32 },
     /// Neither 0, 1 nor 2.
     #[error("invalid magic {0}")]
     Magic(i8),
 }
 
-/// Looks at the first bytes for the length of the batch that begins there.
+/// Determines the length of the batch at the start of `bytes`.
 pub fn frame(bytes: &[u8]) -> Framing {
-    // Kafka begins a batch on disk only with more than 17 bytes at hand; with fewer no batch can be whole, whatever they say.
+    // Kafka parses a stored batch only if more than 17 bytes remain; no complete batch is shorter.
     let Some(prefix) = bytes.first_chunk::<MAGIC_END>().filter(|_| bytes.len() > MAGIC_END) else {
         return Framing::Partial(MAGIC_END + 1);
     };
@@ -66,33 +62,22 @@ pub fn frame(bytes: &[u8]) -> Framing {
     if bytes.len() < whole { Framing::Partial(whole) } else { Framing::Whole(whole) }
 }
 
-/// One whole batch (magic 2) or message (magic 0 and 1; possibly a compressed wrapper of several), as stored.
+/// One whole batch (magic 2) or message (magic 0 and 1; possibly a compressed wrapper of several),
+/// as stored.
 #[derive(Clone, Copy)]
 pub struct StoredBatch<'a> {
     bytes: &'a [u8],
 }
 
-/// Why a framed batch is not what was once written.
+/// Why a correctly framed batch is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchDamage {
-    /// The bytes are not those that the checksum was made of.
+    /// The checksum does not match.
     #[error("record is corrupt (stored crc = {stored}, computed crc = {computed})")]
-    Checksum {
-        /// In the header.
-        stored: u32,
-        /// Of the bytes.
-        computed: u32,
-    },
-    /// A count or delta that cannot be, under a right checksum.
-    #[error(
-        "the header is impossible: last offset delta {last_offset_delta}, {records_count} records"
-    )]
-    Header {
-        /// Must not be negative.
-        last_offset_delta: i32,
-        /// Must not be negative.
-        records_count: i32,
-    },
+    Checksum { stored: u32, computed: u32 },
+    /// The checksum matches, but the record count or last offset delta is negative.
+    #[error("invalid batch header: last offset delta {last_offset_delta}, {records_count} records")]
+    Header { last_offset_delta: i32, records_count: i32 },
 }
 
 impl<'a> StoredBatch<'a> {
@@ -104,7 +89,7 @@ impl<'a> StoredBatch<'a> {
         }
     }
 
-    /// All of it, exactly.
+    /// The bytes of the whole batch.
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
@@ -119,8 +104,8 @@ impl<'a> StoredBatch<'a> {
         if self.magic() == MAGIC_V2 { BatchHeader::parse(self.bytes) } else { None }
     }
 
-    /// The offset field: the base offset of a batch, but the *last* offset of a compressed wrapper of magic 0 and 1, whose
-    /// first one is known only inside.
+    /// The offset field: the base offset of a batch, but the *last* offset of a compressed wrapper
+    /// of magic 0 or 1.
     pub fn offset_field(&self) -> Offset {
         Offset::new(self.i64_at(0))
     }
@@ -139,7 +124,7 @@ impl<'a> StoredBatch<'a> {
         }
     }
 
-    /// The epoch it was appended in; −1 for magic 0 and 1, which know none.
+    /// The partition leader epoch; −1 for magic 0 and 1.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.header().map_or(LeaderEpoch::NONE, |header| header.partition_leader_epoch)
     }
@@ -176,20 +161,20 @@ impl<'a> StoredBatch<'a> {
     }
 }
 
-/// The batches in some bytes, in order, with where each begins. Ends at the first that is not whole; then [`Scan::position`]
-/// and [`Scan::ending`] say where and why.
+/// Iterates over batches and their positions. Ends at the first incomplete or malformed one;
+/// [`Scan::position`] and [`Scan::ending`] then give the place and the reason.
 #[derive(Clone, Debug)]
 pub struct Scan<'a> {
     bytes: &'a [u8],
     position: usize,
 }
 
-/// Why a scan came to its end.
+/// Why a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanEnd {
     /// Nothing is left.
     Exhausted,
-    /// A batch goes on behind the bytes; see [`Framing::Partial`].
+    /// The last batch is incomplete; see [`Framing::Partial`].
     Partial(usize),
     /// See [`Framing::Corrupt`].
     Corrupt(FramingError),
@@ -201,7 +186,7 @@ pub fn scan(bytes: &[u8]) -> Scan<'_> {
 }
 
 impl Scan<'_> {
-    /// Where the next batch begins, or would begin.
+    /// The position of the next batch.
     pub fn position(&self) -> usize {
         self.position
     }

@@ -1,4 +1,4 @@
-//! The records of a stored batch of any magic, as far as searches by time look at them.
+//! Searches the records of a stored batch of any magic, for lookups by timestamp.
 
 use std::io;
 
@@ -8,13 +8,13 @@ use super::reader::{RecordReader, STORED_BYTES_MAX};
 use super::scan::StoredBatch;
 use crate::types::{Offset, Timestamp};
 
-/// Offset and timestamp of the first record for which `is_hit` holds.
+/// Returns the offset and timestamp of the first record that satisfies `is_hit`.
 pub(in crate::log) fn first_record(
     batch: &[u8],
     is_hit: impl Fn(Offset, Timestamp) -> bool,
 ) -> io::Result<Option<(Offset, Timestamp)>> {
     let Some(stored) = StoredBatch::first(batch) else {
-        return Err(damaged("the batch is not whole"));
+        return Err(damaged("the batch is incomplete"));
     };
     let Some(header) = stored.header() else { return first_message(&stored, is_hit) };
     let records = &stored.bytes()[HEADER_LEN..];

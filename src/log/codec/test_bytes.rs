@@ -1,6 +1,7 @@
 //! Bytes that Apache Kafka's own reader accepts with exactly the field values that tests assert.
 
-/// Two records (k→v; null→w with a header h of null), timestamps 1700000000000 and one more, leader epoch 0.
+/// Two records (k→v; null→w with a header h of null), timestamps 1700000000000 and one more, leader
+/// epoch 0.
 pub(crate) const TWO_RECORDS: &str = "00000000000000000000004500000000027f77cf730000000000010000018bcfe568000000018bcfe56801ffffffffffffffffffffffffffff0000000210000000026b0276001400020201027702026801";
 
 /// COMMIT marker at offset 7, leader epoch 3, producer 4000 epoch 5, coordinator epoch 2.

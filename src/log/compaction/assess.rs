@@ -1,5 +1,5 @@
-//! What of a log is dirty, and whether it is time to clean it (Kafka's `LogCleanerManager`). The plan is pure; only the
-//! timestamps that it needs are read.
+//! Determines the dirty range of a log and whether it is due for cleaning (Kafka's
+//! `LogCleanerManager`). The plan is pure; only the timestamps that it needs are read from disk.
 
 use std::io;
 
@@ -8,52 +8,52 @@ use crate::config::TopicSettings;
 use crate::log::read::view::LogView;
 use crate::types::{Offset, Timestamp};
 
-/// Where a log stands outside of its view.
+/// The inputs of an assessment that are not in the log's view.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
     /// From `cleaner-offset-checkpoint`.
     pub checkpoint: Option<Offset>,
-    /// Exclusive end of what is decided and on disk. A record goes because a newer one is there, so the newer one must be there for
-    /// good.
+    /// The exclusive end of the records that are both durable and outside open transactions. A
+    /// record is removed in favour of a newer one, so the newer one must be permanent.
     pub settled: Offset,
     /// The wall clock.
     pub now: Timestamp,
 }
 
-/// What [`assess`] found.
+/// The result of [`assess`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Assessment {
-    /// What a round would map; empty if there is nothing to do.
+    /// The range whose keys a round would map; empty if there is nothing to do.
     pub range: DirtyRange,
     /// Bytes of segments that were cleaned before.
     pub clean_bytes: u64,
     /// Bytes of segments that may be cleaned now.
     pub cleanable_bytes: u64,
-    /// For how long a record has been dirty that `max.compaction.lag.ms` wants clean; 0 if none.
+    /// How long `max.compaction.lag.ms` has been exceeded; 0 if it has not.
     pub overdue_ms: i64,
-    /// The checkpoint is outside the log and was not taken for true.
+    /// The checkpoint is outside the log and was ignored.
     pub checkpoint_invalid: bool,
-    /// When something changes by itself: a lag ends.
+    /// When the next compaction lag expires, which changes the assessment.
     pub next_look: Option<Timestamp>,
-    /// Dirty segments wait for transactions to end, or for a sync.
+    /// Dirty segments are waiting for transactions to complete or for a sync.
     pub waits_for_settled: bool,
 }
 
-/// A sealed segment as the plan sees it.
+/// The properties of a sealed segment that the plan uses.
 #[derive(Clone, Copy, Debug)]
 struct SegmentFacts {
     base: Offset,
-    /// Base of the next.
+    /// The base offset of the next segment.
     end: Offset,
     len: u64,
-    /// Looked up only if a lag asks for it.
+    /// The largest timestamp; read only if `min.compaction.lag.ms` is set.
     largest: Timestamp,
-    /// Largest timestamp of its first batch, looked up only if a lag asks for it.
+    /// The max timestamp of the first batch; read only if `max.compaction.lag.ms` is set.
     first_batch: Timestamp,
 }
 
 impl Assessment {
-    /// Share of the bytes that is dirty.
+    /// The dirty share of the log's bytes.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
@@ -66,7 +66,7 @@ impl Assessment {
     }
 }
 
-/// Looks at a log. Blocks where a lag is set, the first time for each segment.
+/// Assesses a log. May block if a compaction lag is set.
 pub fn assess(
     view: &LogView,
     settings: &TopicSettings,
@@ -79,7 +79,7 @@ pub fn assess(
     Ok(Assessment { checkpoint_invalid, ..plan.make() })
 }
 
-/// A checkpoint outside the log says nothing.
+/// Returns the first dirty offset, and whether the checkpoint was invalid.
 fn first_dirty(view: &LogView, checkpoint: Option<Offset>) -> (Offset, bool) {
     match checkpoint {
         None => (view.log_start, false),
@@ -150,13 +150,13 @@ impl Plan<'_> {
             cleanable_bytes: self.facts.iter().filter(dirty).map(bytes).sum(),
             overdue_ms,
             checkpoint_invalid: false,
-            // A lag ends when it is exceeded.
+            // A lag expires once it is exceeded, not when it is reached.
             next_look: looks.min().map(|look| Timestamp::new(look.get() + 1)),
             waits_for_settled: self.from < self.active_base && to < bound,
         }
     }
 
-    /// The first dirty segment that `min.compaction.lag.ms` keeps as it is.
+    /// The first dirty segment that `min.compaction.lag.ms` excludes.
     fn first_too_young(&self) -> Option<&SegmentFacts> {
         let lag_ms = self.settings.min_compaction_lag_ms;
         if lag_ms <= 0 {
@@ -167,14 +167,15 @@ impl Plan<'_> {
         dirty.find(|facts| facts.largest.get() > old_before)
     }
 
-    /// Kafka takes no segment without timestamps for old.
+    /// As in Kafka, a segment without timestamps never counts as overdue.
     fn oldest_dirty_batch(&self) -> Option<Timestamp> {
         let dirty = self.facts.iter().filter(|facts| facts.end > self.from);
         let known = dirty.map(|facts| facts.first_batch).filter(|first| first.get() > 0);
         known.min()
     }
 
-    /// The base of the segment that holds `offset`: segments are cleaned whole.
+    /// The base offset of the segment that contains `offset`, since only whole segments are
+    /// cleaned.
     fn segment_start(&self, offset: Offset) -> Offset {
         if offset >= self.active_base {
             return self.active_base;

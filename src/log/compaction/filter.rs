@@ -1,16 +1,17 @@
-//! What stays of one batch (Kafka's `Cleaner.cleanInto` and `MemoryRecords.filterTo`). Bytes in, bytes out.
+//! Decides which records of a batch are retained, and writes the result (Kafka's
+//! `Cleaner.cleanInto` and `MemoryRecords.filterTo`). Does no I/O.
 //!
-//! | | stays |
+//! | input | retained |
 //! |---|---|
-//! | record with a key | if no newer one of the key is in the part of the log that was looked at |
+//! | record with a key | unless the mapped range has a newer record with that key |
 //! | record without a key | never |
-//! | tombstone | as any record until the delete horizon of its batch, which the first cleaning sets |
+//! | tombstone | like any record, until the delete horizon that the first cleaning sets |
 //! | data of an aborted transaction | never |
-//! | marker | while data of its transaction is there, then until the delete horizon |
-//! | batch with all its records | byte for byte |
-//! | batch without records | if a producer's last sequence or epoch is known from it alone, or it ends the round |
+//! | transaction marker | while its transaction has data, then until the delete horizon |
+//! | batch that loses no record | byte for byte |
+//! | batch that loses all records | if producer state depends on it, or it ends the round |
 //!
-//! A message of magic 0 or 1 that stays becomes a batch of magic 2, as in Kafka 4.
+//! A retained message of magic 0 or 1 is converted to a magic 2 batch, as in Kafka 4.
 
 use super::key_map::{KEYS_AT_A_TIME, KeyHash, KeyMap};
 use super::last_records::LastRecords;
@@ -27,20 +28,21 @@ use crate::log::codec::scan::{BatchDamage, StoredBatch};
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::types::{Offset, Timestamp};
 
-/// What one round goes by.
+/// The parameters of one round.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules<'r> {
     /// When the round began.
     pub(super) now: Timestamp,
     pub(super) delete_retention_ms: i64,
-    /// Tombstones of magic 0 and 1 in this segment are too young to go.
+    /// Tombstones of magic 0 and 1 in this segment are too recent to remove.
     pub(super) keep_legacy_tombstones: bool,
-    /// Every key below it is in the map.
+    /// The key of every record below this offset is in the map.
     pub(super) clean_end: Offset,
-    /// The round goes no further; a batch that ends here stays, if only for its last offset.
+    /// The end of the round. A batch that ends here is retained, even if empty, to preserve its
+    /// last offset.
     pub(super) round_end: Offset,
     pub(super) keys: &'r KeyMap,
-    /// What of the map is known by offset.
+    /// The offsets that the map has shown to be superseded.
     pub(super) superseded: &'r Superseded,
     pub(super) producers: &'r LastRecords,
 }
@@ -58,40 +60,41 @@ pub(super) enum BatchProblem {
     Rewrite(#[from] rewrite::RewriteError),
 }
 
-/// What was read and what stayed.
+/// Statistics of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Bytes of batches read.
     pub bytes_read: u64,
-    /// Bytes of batches that stayed.
+    /// Bytes of batches retained.
     pub bytes_kept: u64,
-    /// Records read, but for those of aborted transactions.
+    /// Records read, excluding those of aborted transactions.
     pub records_read: u64,
-    /// Records that stayed.
+    /// Records retained.
     pub records_kept: u64,
 }
 
-/// Whether a batch without records stays.
+/// Whether a batch without records is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Empty {
     Kept,
     Dropped,
 }
 
-/// Goes through batches in the order of the log.
+/// Filters batches in log order.
 #[derive(Debug)]
 pub(super) struct Filter<'r> {
     rules: Rules<'r>,
     transactions: &'r mut Transactions,
-    /// The records of the batch, and which of them stay; here for their memory.
+    /// The records of the current batch and which are retained; fields so that their buffers are
+    /// reused.
     records: Vec<Candidate>,
     kept: Vec<bool>,
     tally: &'r mut Tally,
-    /// Set where the keys did not fit the map. Every record of the log must then pass in order.
+    /// Set if the keys did not fit the map. Every record of the log must then be filtered in order.
     numbered: Option<&'r mut NumberedRecords>,
 }
 
-/// A record as the rules look at it.
+/// The properties of a record that decide whether it is retained.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     key: Option<KeyHash>,
@@ -99,7 +102,7 @@ struct Candidate {
     is_tombstone: bool,
 }
 
-/// What was found out about the records of a batch; which of them stay is in `Filter::kept`.
+/// A summary of the retained records of a batch; `Filter::kept` has the decision for each.
 #[derive(Clone, Copy, Debug, Default)]
 struct Found {
     kept: usize,
@@ -115,17 +118,18 @@ impl<'r> Filter<'r> {
         Self { rules, transactions, records: Vec::new(), kept: Vec::new(), tally, numbered: None }
     }
 
-    /// Goes by `numbered`, if there is one, rather than by the map.
+    /// Uses `numbered`, if present, instead of the map.
     pub(super) fn with_numbered(self, numbered: Option<&'r mut NumberedRecords>) -> Self {
         Self { numbered, ..self }
     }
 
-    /// As [`Transactions::announce`].
+    /// As [`CleanedTransactions::add_aborted`].
     pub(super) fn announce(&mut self, entries: Vec<AbortedEntry>) {
         self.transactions.announce(entries);
     }
 
-    /// Appends what stays of `batch`, one batch or nothing. What it returns belongs into the transaction index.
+    /// Appends the retained part of `batch`, if any, to `out`. Returns the entry for the
+    /// transaction index, if one is needed.
     pub(super) fn pass(
         &mut self,
         batch: &StoredBatch<'_>,
@@ -161,7 +165,8 @@ impl<'r> Filter<'r> {
         let first_number = self.advance(header.records_count.unsigned_abs().into());
         let is_aborted = self.transactions.pass_data(header);
         if !is_aborted && self.rules.supersede_all_of(header) {
-            // Its checksum was looked at when its keys were mapped, and nothing of it is written anew.
+            // The checksum was verified when the keys were mapped, and no record of the batch is
+            // rewritten.
             self.count(header.records_count, 0);
             self.finish_empty(header, out);
             return Ok(());
@@ -256,7 +261,8 @@ impl<'r> Filter<'r> {
         Ok(self.judge(first_number, keep_tombstones))
     }
 
-    /// Says of each record of a batch whether it stays, where its offset tells whether there is a newer one.
+    /// Decides for each record of a batch whose offsets are covered by the bitmap of superseded
+    /// records.
     fn look_up_offsets(
         &mut self,
         header: &BatchHeader,
@@ -277,16 +283,16 @@ impl<'r> Filter<'r> {
         Ok(found)
     }
 
-    /// The number of the first of the next `count` records.
+    /// Returns the number of the first of the next `count` records.
     fn advance(&mut self, count: u64) -> u64 {
         self.numbered.as_mut().map_or(0, |numbered| numbered.advance(count))
     }
 
-    /// Says of each record whether it stays.
+    /// Decides for each record whether it is retained.
     fn judge(&mut self, first_number: u64, keep_tombstones: bool) -> Found {
         if let Some(numbered) = &self.numbered {
             for (number, record) in (first_number..).zip(&mut self.records) {
-                // Without its key it goes, as the map would have it.
+                // Dropping the key removes the record, as a lookup in the map would.
                 record.key.take_if(|_| numbered.is_superseded(number));
             }
         }
@@ -303,8 +309,8 @@ impl<'r> Filter<'r> {
         found
     }
 
-    /// The time from which on what is in the batch only to be seen for a while may go, if it is to be set now. Not behind the
-    /// clean end: what a tombstone there deletes may not be gone yet.
+    /// Returns the delete horizon to set now, if the batch needs one. None is set beyond the mapped
+    /// range, because the records that a tombstone there deletes may still exist.
     fn new_horizon(&self, header: &BatchHeader, wanted: bool) -> Option<Timestamp> {
         let is_new = wanted && header.delete_horizon().is_none();
         (is_new && header.last_offset() < self.rules.clean_end).then(|| self.rules.horizon())
@@ -335,13 +341,13 @@ impl Rules<'_> {
         Candidate { key: key.map(|key| self.keys.hash(key)), offset, is_tombstone: value.is_none() }
     }
 
-    /// True if there is a newer record for each that the batch has.
+    /// True if every record of the batch is superseded.
     fn supersede_all_of(&self, header: &BatchHeader) -> bool {
         self.know_all_of(header)
             && self.superseded.count(header) == u64::from(header.records_count.unsigned_abs())
     }
 
-    /// True if the offsets of a batch tell which of its records have newer ones.
+    /// True if the bitmap of superseded records covers the whole batch.
     fn know_all_of(&self, header: &BatchHeader) -> bool {
         header.last_offset() < self.clean_end && self.superseded.knows(header)
     }

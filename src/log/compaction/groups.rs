@@ -1,5 +1,5 @@
-//! Which segments become one: neighbours that together are no larger than a segment may be, so that segments do not shrink to
-//! nothing with each cleaning (Kafka's `groupSegmentsBySize`). Pure.
+//! Groups adjacent segments that together fit into one, so that repeated cleaning does not leave
+//! many tiny segments (Kafka's `groupSegmentsBySize`).
 
 use std::ops::Range;
 
@@ -8,11 +8,11 @@ use crate::log::format::{offset_index, time_index};
 use crate::log::segment::index::EntryCounts;
 use crate::types::Offset;
 
-/// A segment as grouping sees it.
+/// The properties of a segment that grouping uses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentSize {
     pub(super) base: Offset,
-    /// At or above its last offset and one.
+    /// An exclusive upper bound for its offsets.
     pub(super) end: Offset,
     pub(super) len: u64,
     pub(super) entries: EntryCounts,
@@ -25,7 +25,7 @@ struct Sum {
     entries: EntryCounts,
 }
 
-/// Ranges of segments, in order and without gaps.
+/// Partitions the segments into consecutive groups.
 pub(super) fn group(segments: &[SegmentSize], settings: &TopicSettings) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut sum: Option<Sum> = None;
@@ -55,7 +55,7 @@ fn fits(sum: &Sum, next: &SegmentSize, settings: &TopicSettings) -> bool {
     sum.len + next.len <= segment_bytes
         && offsets * offset_index::ENTRY_LEN <= index_bytes
         && times * time_index::ENTRY_LEN <= index_bytes
-        // Nothing to be found needs no entry.
+        // An empty segment needs no index entry, so its offsets do not matter.
         && (next.len == 0 || reach <= i64::from(i32::MAX))
 }
 
@@ -72,7 +72,7 @@ mod tests {
         TopicSettings { segment_bytes, segment_index_bytes, ..TopicSettings::default() }
     }
 
-    /// Where the groups end; each begins where the one before it ends.
+    /// Returns the end of each group, and asserts that the groups are contiguous.
     fn ends(segments: &[SegmentSize], settings: &TopicSettings) -> Vec<usize> {
         let groups = group(segments, settings);
         let starts = [0].into_iter().chain(groups.iter().map(|group| group.end));
@@ -85,7 +85,11 @@ mod tests {
         let segments = [segment(0, 10, 40), segment(10, 20, 60), segment(20, 30, 1)];
         assert_eq!(ends(&segments, &settings(100, 1000)), [2, 3]);
         assert_eq!(ends(&segments, &settings(101, 1000)), [3]);
-        assert_eq!(ends(&segments, &settings(10, 1000)), [1, 2, 3], "each has its place");
+        assert_eq!(
+            ends(&segments, &settings(10, 1000)),
+            [1, 2, 3],
+            "an oversized segment is its own group"
+        );
         assert!(group(&[], &settings(10, 1000)).is_empty());
     }
 

@@ -1,11 +1,13 @@
-//! Newest offset of each key in the dirty part of a log (Kafka's `SkimpyOffsetMap`).
+//! The newest offset of each key in the dirty part of a log (Kafka's `SkimpyOffsetMap`).
 //!
-//! Open addressing over 24-byte slots: 128 bits of a seeded hash stand for the key, so that two keys meet by chance once in
-//! 10²⁰ logs of a billion keys. The map grows as keys come, up to what `log.cleaner.dedupe.buffer.size` allows; its memory
-//! counts against the byte budget, and where that has none left the map is full earlier.
+//! Open addressing over 24-byte slots. A key is represented by a seeded 128-bit hash, so two keys
+//! collide in one of 10²⁰ logs with a billion keys each. The map grows on demand up to
+//! `log.cleaner.dedupe.buffer.size`. Its memory counts against the budget, so it may be full
+//! earlier.
 //!
-//! A map of millions of keys is far larger than the caches, so the time of a cleaning goes into waiting for slots. Whoever uses
-//! it looks at many keys at a time: first hashes them, then has their slots fetched together, then asks.
+//! A map of millions of keys is far larger than the CPU caches, and cache misses dominate the time
+//! of a cleaning. Callers therefore work in groups: hash the keys, prefetch their slots together,
+//! then look them up.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -16,30 +18,31 @@ use crate::env::{ByteBudget, BytePermit, give_way};
 use crate::types::Offset;
 
 const SLOT_BYTES: usize = size_of::<Slot>();
-/// Keys to look at together: their slots stay in the nearest cache until they are asked for.
+/// The size of a prefetch group, whose slots stay in the L1 cache until they are used.
 pub(super) const KEYS_AT_A_TIME: usize = 128;
-/// Slots that are made or moved before other threads get their turn: a large map takes a tenth of a second to grow.
+/// Slots that are initialised or moved between two yields; a large map takes 100 ms to grow.
 const SLOTS_AT_A_TIME: usize = 4096;
-/// Slots of a map that holds anything.
+/// The size of the first allocation, in slots.
 const SLOTS_MIN: usize = 1 << 10;
-/// Fullest that a map gets before it grows, whatever its load factor: probing gets long above.
+/// The map grows at this load, even if the configured load factor is higher, to keep probe
+/// sequences short.
 const LOAD_WHILE_GROWING: f64 = 0.7;
 
-/// What a map may take.
+/// The limits of a key map.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyMapLimits {
-    /// Most bytes.
+    /// Maximum memory in bytes.
     pub bytes_max: usize,
-    /// Share of the slots that is used at most (`log.cleaner.io.buffer.load.factor`).
+    /// The maximum share of used slots (`log.cleaner.io.buffer.load.factor`).
     pub load_factor: f64,
 }
 
-/// What stands for a key.
+/// The hash that represents a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyHash([u64; 2]);
 
 impl KeyHash {
-    /// One of `buckets`, chosen by other bits than those that choose a slot.
+    /// Selects one of `buckets`, using different bits than the slot selection.
     pub(super) fn bucket(self, buckets: usize) -> usize {
         (self.0[1] % buckets as u64) as usize
     }
@@ -57,28 +60,28 @@ impl KeyHash {
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     hash: KeyHash,
-    /// The offset and one; zero for a free slot.
+    /// The offset plus one; zero for a free slot.
     offset_and_one: u64,
 }
 
 impl Slot {
-    /// `None` of a free slot.
+    /// `None` for a free slot.
     #[inline]
     fn offset(&self) -> Option<Offset> {
         self.offset_and_one.checked_sub(1).map(|offset| Offset::new(offset.cast_signed()))
     }
 }
 
-/// Why a key does not fit any more.
+/// Why a key could not be inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Full {
-    /// The map has all that its limits allow.
+    /// The map has reached its configured size.
     Limit,
-    /// The byte budget has nothing left.
+    /// The memory budget is exhausted.
     Memory,
 }
 
-/// The map; belongs to one round of cleaning.
+/// The key map of one cleaning round.
 #[derive(Debug)]
 pub(super) struct KeyMap {
     limits: KeyMapLimits,
@@ -90,7 +93,8 @@ pub(super) struct KeyMap {
 }
 
 impl KeyMap {
-    /// An empty map, which takes no memory yet. `seed` keeps others from choosing keys that meet.
+    /// Creates an empty map without allocating. `seed` keeps clients from choosing keys that
+    /// collide.
     pub(super) fn new(limits: KeyMapLimits, budget: Arc<ByteBudget>, seed: u64) -> Self {
         Self { limits, budget, seed, slots: Vec::new(), used: 0, permit: None }
     }
@@ -105,21 +109,20 @@ impl KeyMap {
         self.slots.len() * SLOT_BYTES
     }
 
-    /// Forgets all keys and keeps the memory.
+    /// Removes all keys and keeps the memory.
     pub(super) fn clear(&mut self) {
         self.slots.fill(Slot::default());
         self.used = 0;
     }
 
-    /// What stands for `key` in this map.
     #[inline]
     pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
         let hash = XxHash3_128::oneshot_with_seed(self.seed, key);
         KeyHash([(hash >> 64) as u64, hash as u64])
     }
 
-    /// Fetches the slots of a few keys, at most [`KEYS_AT_A_TIME`], into the cache. The loads do not depend on each other, so the
-    /// processor waits for many of them at once; one after the other each would take a trip to memory.
+    /// Prefetches the slots of up to [`PREFETCH_KEYS`] keys. The loads are independent, so the
+    /// processor overlaps their cache misses.
     #[inline]
     pub(super) fn fetch(&self, hashes: impl Iterator<Item = KeyHash>) {
         if self.slots.is_empty() {
@@ -127,7 +130,7 @@ impl KeyMap {
         }
         let touched = hashes.fold(0, |touched, hash| {
             let slot = &self.slots[self.first_slot(hash)];
-            // Both ends: a slot may lie in two lines.
+            // Touch both ends, since a slot may span two cache lines.
             touched ^ slot.hash.0[0] ^ slot.offset_and_one
         });
         black_box(touched);
@@ -142,7 +145,8 @@ impl KeyMap {
         self.slots[self.find(hash)].offset()
     }
 
-    /// Remembers that a key was written at `offset`, which is above its offsets so far; the newest of these.
+    /// Records that a key was written at `offset`, which must be above its earlier offsets. Returns
+    /// its previous offset.
     pub(super) fn put(&mut self, hash: KeyHash, offset: Offset) -> Result<Option<Offset>, Full> {
         if self.slots.is_empty() {
             self.grow()?;
@@ -160,13 +164,13 @@ impl KeyMap {
         Ok(older)
     }
 
-    /// Where the search for a key begins.
+    /// The first slot of a key's probe sequence.
     #[inline]
     fn first_slot(&self, hash: KeyHash) -> usize {
         ((u128::from(hash.0[0]) * self.slots.len() as u128) >> 64) as usize
     }
 
-    /// The slot of a key, or the free one that it would get. There always is a free one.
+    /// Returns the slot of a key, or the free slot where it belongs. One slot is always free.
     #[inline]
     fn find(&self, hash: KeyHash) -> usize {
         let len = self.slots.len();
@@ -187,13 +191,13 @@ impl KeyMap {
         self.keys_at(self.limits.load_factor.min(LOAD_WHILE_GROWING))
     }
 
-    /// One slot stays free, so that searches end.
+    /// One slot stays free, so that probing terminates.
     fn keys_at(&self, load_factor: f64) -> usize {
         let keys = (self.slots.len() as f64 * load_factor) as usize;
         keys.min(self.slots.len().saturating_sub(1))
     }
 
-    /// Grows, or fills the last slots where it cannot.
+    /// Grows the map or, if it cannot grow, allows it to fill up to the load factor.
     fn make_room(&mut self) -> Result<(), Full> {
         let Err(full) = self.grow() else { return Ok(()) };
         if self.used < self.keys_at(self.limits.load_factor) { Ok(()) } else { Err(full) }
@@ -201,7 +205,7 @@ impl KeyMap {
 
     fn grow(&mut self) -> Result<(), Full> {
         let slots_max = self.limits.bytes_max / SLOT_BYTES;
-        // Old and new slots are held together, so the last step is from half the size or less.
+        // The old and new slots coexist, so the last step starts from at most half of the maximum.
         let doubled = (self.slots.len() * 2).max(SLOTS_MIN);
         let len = if doubled > slots_max / 2 { slots_max } else { doubled };
         if len <= self.slots.len() {
@@ -251,7 +255,7 @@ mod tests {
         for round in 0..3_u32 {
             for key in 0..5_000_u32 {
                 let offset = Offset::new(i64::from(round * 5_000 + key));
-                let older = map.put_key(&key.to_be_bytes(), offset).expect("there is room");
+                let older = map.put_key(&key.to_be_bytes(), offset).expect("the map has capacity");
                 assert_eq!(older, (round > 0).then(|| Offset::new(offset.get() - 5_000)));
             }
         }
@@ -268,7 +272,7 @@ mod tests {
     fn offset_zero_and_the_empty_key_count() {
         let mut map = map(1 << 20, 1 << 20);
         assert_eq!(map.get_key(b""), None);
-        map.put_key(b"", Offset::ZERO).expect("there is room");
+        map.put_key(b"", Offset::ZERO).expect("the map has capacity");
         assert_eq!(map.get_key(b""), Some(Offset::ZERO));
     }
 
@@ -278,7 +282,7 @@ mod tests {
         let limits = KeyMapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
         let mut map = KeyMap::new(limits, Arc::clone(&budget), 7);
         assert_eq!((map.bytes(), budget.used_bytes()), (0, 0));
-        map.put_key(b"k", Offset::ZERO).expect("there is room");
+        map.put_key(b"k", Offset::ZERO).expect("the map has capacity");
         assert_eq!(budget.used_bytes(), map.bytes());
         drop(map);
         assert_eq!(budget.used_bytes(), 0);
@@ -300,7 +304,7 @@ mod tests {
         let mut map = map(1 << 20, 4_000 * SLOT_BYTES);
         let fits =
             (0..).take_while(|key: &u32| map.put_key(&key.to_be_bytes(), Offset::ZERO).is_ok());
-        assert_eq!(fits.count(), 1_843, "2048 slots, nine tenths of them; 4096 were not to be had");
+        assert_eq!(fits.count(), 1_843, "2048 slots, nine tenths of them; 4096 exceed the budget");
         assert_eq!(map.put_key(b"new", Offset::new(1)), Err(Full::Memory));
         let mut none = super::tests::map(1 << 20, 10);
         assert_eq!(none.put_key(b"new", Offset::new(1)), Err(Full::Memory));

@@ -1,15 +1,16 @@
-//! The batches from which the state of producers is known, so that a recovery finds it again (Kafka's `LastRecord`).
+//! The last batch of each producer, which the cleaner retains so that recovery can rebuild producer
+//! state (Kafka's `LastRecord`).
 
 use crate::log::codec::batch::BatchHeader;
 use crate::types::{Offset, ProducerEpoch, ProducerId};
 
-/// Of each producer that a log remembers, where its newest batch lies; ordered by id.
+/// The newest batch of each producer with state in the log, ordered by id.
 #[derive(Clone, Debug, Default)]
 pub struct LastRecords(Vec<(ProducerId, LastRecord)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum LastRecord {
-    /// Last offset of its newest batch of data, which has its last sequence.
+    /// The last offset of the newest data batch, which has the last sequence number.
     Data(Offset),
     /// Only markers of this epoch are known.
     Marker(ProducerEpoch),
@@ -21,7 +22,7 @@ impl LastRecords {
         size_of_val(self.0.as_slice())
     }
 
-    /// Is the state of a producer known from this batch?
+    /// True if a producer's state depends on this batch.
     pub(super) fn need(&self, header: &BatchHeader) -> bool {
         let at = self.0.binary_search_by_key(&header.producer_id, |(id, _)| *id);
         header.has_producer_id()

@@ -1,4 +1,5 @@
-//! The first pass of a round: the newest offset of each key in the dirty part of a log (Kafka's `buildOffsetMap`).
+//! The first pass of a round: finds the newest offset of each key in the dirty part of a log
+//! (Kafka's `buildOffsetMap`).
 
 use super::key_map::{Full, KEYS_AT_A_TIME, KeyHash, KeyMap};
 use super::source::{CleaningSource, SegmentScan};
@@ -16,7 +17,7 @@ use crate::log::segment::Segment;
 use crate::log::validation::compacted_bytes_max;
 use crate::types::Offset;
 
-/// Fills the map, or the temporary file in its place.
+/// Fills the key map or the spill file.
 pub(super) struct Mapping<'m> {
     pub(super) source: &'m CleaningSource,
     pub(super) range: DirtyRange,
@@ -24,15 +25,15 @@ pub(super) struct Mapping<'m> {
     pub(super) target: Target<'m>,
     pub(super) read_bytes: usize,
     pub(super) pace: &'m dyn Pace,
-    /// Keys of one batch; here for its memory.
+    /// The keys of the current batch; a field so that its buffer is reused.
     pub(super) found: Vec<FoundKey>,
 }
 
-/// Where the keys go.
+/// The destination of the keys.
 pub(super) enum Target<'m> {
-    /// Into the map; what they supersede is marked here.
+    /// The key map; superseded offsets are marked in this bitmap.
     Map(&'m mut Superseded),
-    /// Into the file. The map only hashes them.
+    /// The spill file; the key map only computes the hashes.
     Spill(&'m mut Spill),
 }
 
@@ -40,23 +41,23 @@ pub(super) enum Target<'m> {
 pub(super) struct FoundKey {
     hash: KeyHash,
     offset: Offset,
-    /// Of the record in its batch.
+    /// The index of the record in its batch.
     index: u32,
 }
 
-/// The map got full within a batch.
+/// The map became full within a batch.
 struct Stopped(Full);
 
-/// A place in the log.
+/// The progress of the pass.
 struct Place {
-    /// Behind the last batch whose keys are all in the map.
+    /// The offset after the last batch whose keys are all in the map.
     end: Offset,
     transactions: Transactions,
 }
 
 impl Mapping<'_> {
-    /// Goes through the range, or as far as the keys fit; the offset behind the last batch whose keys are all in the map.
-    /// Blocks.
+    /// Maps the range, or as much as fits. Returns the offset after the last completely mapped
+    /// batch. Blocks.
     pub(super) fn run(mut self) -> Result<Offset, CleanError> {
         let DirtyRange { from, to } = self.range;
         let mut place = Place { end: from, transactions: Transactions::default() };
@@ -68,7 +69,7 @@ impl Mapping<'_> {
                     Full::Memory => Err(CleanError::NoMemory),
                 };
             }
-            // There may be nothing left up to where the next one begins.
+            // An earlier cleaning may have left a gap before the next segment.
             place.end = place.end.max(end);
         }
         Ok(place.end)
@@ -87,7 +88,8 @@ impl Mapping<'_> {
             let Some(batch) = scan.next()? else { return Ok(None) };
             let (len, last_offset) = (batch.bytes().len(), batch.last_offset());
             if matches!(self.target, Target::Map(_)) {
-                // Progress counts the dirty part once for this pass, however often it is tried.
+                // Count the dirty part only once for this pass, even if it is read again for the
+                // spill file.
                 self.pace.has_read(len as u64);
             }
             self.pace.go_on(len as u64).map_err(|_| CleanError::Stopped)?;
@@ -154,7 +156,7 @@ impl Mapping<'_> {
         }
     }
 
-    /// Hands on the keys of a batch of `records` records.
+    /// Stores the collected keys of a batch of `records` records.
     fn put_found(&mut self, records: u32) -> Result<Result<(), Full>, CleanError> {
         match &mut self.target {
             Target::Map(superseded) => Ok(put_in_map(&self.found, self.keys, superseded)),

@@ -1,14 +1,16 @@
-//! Compaction: of each key only the newest record stays (Kafka's `LogCleaner`).
+//! Log compaction, which retains only the newest record of each key (Kafka's `LogCleaner`).
 //!
-//! 1. [`assess()`] says what of a log is dirty, what may be cleaned now, and whether that is worth it.
-//! 2. [`Round::begin`] reads the dirty part into a map of keys to their newest offsets. If the
-//!    keys do not fit, it sorts them out through a temporary file instead (`spill`).
-//! 3. [`Round::next`] writes the segments anew, a group of them at a time, without what the map shows to be old.
-//! 4. [`Log::replace`](super::Log::replace) puts each group into the log.
-//! 5. [`Round::end`] then goes into `cleaner-offset-checkpoint`.
+//! 1. [`assess()`] determines the dirty range of a log and whether it is due for cleaning.
+//! 2. [`Round::begin`] maps each key in that range to its newest offset (`newest`, `mapping`,
+//!    `key_map`, `superseded`). If the keys do not fit in memory, it uses a temporary file
+//!    (`spill`).
+//! 3. [`Round::next`] rewrites one group of segments (`groups`, `source`) without the superseded
+//!    records (`filter`, `transactions`, `last_records`, `rewrite`, `output`).
+//! 4. [`Log::replace`](super::Log::replace) swaps that group into the log (`swap`).
+//! 5. The caller writes [`Round::end`] to `cleaner-offset-checkpoint`.
 //!
-//! Offsets never change. Nothing here holds a lock while it reads or writes; one thread cleans a log at a time. How fast it
-//! goes, and whether it goes on, is up to the [`Pace`].
+//! Offsets never change. No lock is held during reads and writes, and only one thread cleans a log
+//! at a time. The [`Throttler`] limits the I/O rate and can cancel a round.
 
 mod assess;
 mod filter;
@@ -38,7 +40,8 @@ pub use self::swap::{ReplaceError, Replacement};
 use crate::env::is_no_room;
 use crate::types::Offset;
 
-/// What a round maps: from the end of the last one to where nothing may be cleaned yet.
+/// The offsets that a round maps: from the end of the previous round to the first uncleanable
+/// offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DirtyRange {
     /// First dirty offset.
@@ -47,71 +50,72 @@ pub struct DirtyRange {
     pub to: Offset,
 }
 
-/// What a round may use.
+/// The memory limits of a round.
 #[derive(Clone, Copy, Debug)]
 pub struct CleaningLimits {
-    /// Of the map.
+    /// The limits of the key map.
     pub keys: KeyMapLimits,
-    /// Read, and written, at a time; a larger batch is read whole.
+    /// The size of reads and writes; a larger batch is read whole.
     pub buffer_bytes: usize,
 }
 
-/// Asked between two batches.
+/// Throttles and cancels background I/O. It is called between batches.
 pub trait Pace: Debug {
-    /// Bytes were read or are to be written: waits as long as a limit on them says. An error ends the round.
+    /// Accounts for bytes read or written, and sleeps as the rate limit requires. An error cancels
+    /// the work.
     fn go_on(&self, bytes: u64) -> Result<(), Stop>;
 
-    /// So many bytes of the log were read: each of the dirty part twice in a round, each of the clean part once.
+    /// Reports progress in bytes read. A round counts the dirty part twice and the clean part once.
     fn has_read(&self, _bytes: u64) {}
 }
 
-/// The round shall not go on.
+/// The work has been cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop;
 
-/// Why a log was not cleaned, or only in part. What [`Log::replace`](super::Log::replace) took in stays.
+/// Why a log was not cleaned completely. Groups that [`Log::replace`](super::Log::replace) has
+/// swapped in remain.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// The pace said so.
-    #[error("the cleaning was stopped")]
+    /// The throttler cancelled the round.
+    #[error("cleaning was cancelled")]
     Stopped,
-    /// A batch is not what was written, or cannot be read.
+    /// A batch is corrupt or unreadable.
     #[error("the segment {base} is damaged at position {position}: {reason}")]
     Damaged {
-        /// Base of the segment.
+        /// The base offset of the segment.
         base: Offset,
-        /// Where the batch begins.
+        /// The position of the batch.
         position: u64,
-        /// In words.
         reason: String,
     },
     /// One batch has more keys than the map may hold.
     #[error("the keys of the batch at offset {offset} do not fit log.cleaner.dedupe.buffer.size")]
     KeysDoNotFit {
-        /// First offset that is not clean.
+        /// The first offset that is not clean.
         offset: Offset,
     },
-    /// The byte budget has nothing left for a map; later it may.
-    #[error("there is no memory for a map of the keys")]
+    /// The memory budget cannot supply a key map at present.
+    #[error("the memory budget is exhausted; cannot allocate the cleaner's key map")]
     NoMemory,
-    /// The disk is full, or no further file may be opened; later it may be otherwise.
-    #[error("the disk is full, or no further file may be opened")]
+    /// Out of disk space or file descriptors; retriable.
+    #[error("out of disk space or file descriptors")]
     NoRoom,
     /// A file cannot be read.
     #[error("reading the log failed: {0}")]
     Read(io::Error),
-    /// The new files cannot be written; the log is as before.
+    /// The new files cannot be written; the log is unchanged.
     #[error("writing the cleaned segments failed: {0}")]
     Write(io::Error),
 }
 
 impl CleanError {
-    /// Of a failed write.
+    /// Classifies a write error.
     pub fn of_write(error: io::Error) -> Self {
         if is_no_room(&error) { Self::NoRoom } else { Self::Write(error) }
     }
 
-    /// Of a failed read, or a file that could not be opened.
+    /// Classifies an error from opening or reading a file.
     pub fn of_read(error: io::Error) -> Self {
         if is_no_room(&error) { Self::NoRoom } else { Self::Read(error) }
     }

@@ -1,5 +1,5 @@
-//! How a round learns which record of each key is the newest: by a map in memory, or through a
-//! temporary file where the keys do not fit.
+//! Finds the newest record of each key for a round: with the key map in memory or, if the keys do
+//! not fit, through a spill file.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use super::{CleanError, CleaningLimits, DirtyRange, Pace};
 use crate::env::ByteBudget;
 use crate::types::Offset;
 
-/// Bytes of the bits of superseded records beside those of the map: one for so many. A map of 128 MiB, which is full at five
-/// million keys, has bits for 67 million records beside it.
+/// The bitmap of superseded records may use this fraction of the key map's memory in addition. A
+/// 128 MiB map, which is full at five million keys, gets bits for 67 million records.
 const BITS_SHARE: usize = 16;
 
 /// The result of the first pass.
@@ -21,9 +21,9 @@ const BITS_SHARE: usize = 16;
 pub(super) struct Newest {
     pub(super) keys: KeyMap,
     pub(super) superseded: Superseded,
-    /// In the place of the other two, which are empty then.
+    /// Replaces the other two fields, which are then empty.
     pub(super) numbered: Option<NumberedRecords>,
-    /// It holds for every record below this offset.
+    /// The result covers all records below this offset.
     pub(super) end: Offset,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct FirstPass<'p> {
 }
 
 impl FirstPass<'_> {
-    /// Covers all of the range if it can. Blocks.
+    /// Maps as much of the range as possible. Blocks.
     pub(super) fn run(&self) -> Result<Newest, CleanError> {
         let mapped = self.map()?;
         let mapped_to = mapped.end;
@@ -47,11 +47,11 @@ impl FirstPass<'_> {
         drop(mapped);
         match self.spill() {
             Ok(spilled) if spilled.end >= mapped_to => return Ok(spilled),
-            // The clean part alone has more records than there are bits.
+            // The clean part alone has more records than the bitmap can hold.
             Ok(_) => {}
             Err(error @ (CleanError::NoRoom | CleanError::NoMemory)) => tracing::warn!(
                 directory = %self.source.directory.display(), %error,
-                "sorting keys through a temporary file failed; the log is cleaned in several rounds"
+                "failed to spill the cleaner's keys to a temporary file; cleaning the log in several rounds"
             ),
             Err(error) => return Err(error),
         }
@@ -66,7 +66,7 @@ impl FirstPass<'_> {
         Ok(Newest { keys, superseded, numbered: None, end })
     }
 
-    /// The clean part is read too, since no map will be left to look its keys up in.
+    /// Reads the clean part too, since no map will remain in which to look up its keys.
     fn spill(&self) -> Result<Newest, CleanError> {
         let mut keys = self.empty_map();
         let mut spill = Spill::create(self.source, self.limits.keys, self.budget)?;

@@ -1,5 +1,5 @@
-//! The segment that takes the place of others, while it is written: `.cleaned` files with indexes at Kafka's cadence, synced,
-//! then renamed to `.swap`. Until a `.swap` is taken into the log, removing the files undoes it all.
+//! Writes the cleaned segment for a group: `.cleaned` files with indexes like Kafka's, which are
+//! synced and then renamed to `.swap`. Until the swap, deleting these files undoes everything.
 
 use std::io;
 use std::sync::Arc;
@@ -15,26 +15,27 @@ use crate::log::segment::txn_index::writer::put_empty_index;
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
 use crate::types::{Offset, Timestamp};
 
-/// Where producers wait for syncs, the output goes to the disk in such pieces, one at a time. Each of their syncs also waits for what
-/// the disk has taken from others: with 1 MiB in its queue their p99 was up to three times as high as alone.
+/// If producers wait for fsync, output is written back in chunks of this size, one at a time. Their
+/// syncs queue behind it in the device: with 1 MiB queued, their p99 latency was up to three times
+/// as high.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Writes one segment, or more where it would get too large for one.
+/// Writes one segment, or several if the offsets or the size exceed the limits of an index.
 pub(super) struct Output<'s> {
     source: &'s CleaningSource,
     /// The last one is being written.
     segments: Vec<ActiveSegment>,
-    /// Batches of it that are not in its file yet.
+    /// Batches of that segment that are not yet in its file.
     waiting: Vec<u8>,
     write_bytes: usize,
     /// Files to be synced.
     unsynced: Vec<Arc<dyn File>>,
-    /// The segment being written has a marker.
+    /// The segment being written contains a transaction marker.
     has_marker: bool,
 }
 
 impl<'s> Output<'s> {
-    /// A segment at `base`; batches are written in pieces of about `write_bytes` at most.
+    /// Starts a segment at `base_offset`. Writes are buffered up to about `write_bytes`.
     pub(super) fn begin(
         source: &'s CleaningSource,
         base: Offset,
@@ -58,7 +59,7 @@ impl<'s> Output<'s> {
         }
     }
 
-    /// Adds a batch at the end. Blocks now and then.
+    /// Appends a batch. Blocks when the buffer is flushed.
     pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), CleanError> {
         let start = BatchStart::parse(batch, 0).expect("the filter writes whole batches");
         let (incoming, base) = (Incoming::from(&start), start.base_offset);
@@ -73,13 +74,16 @@ impl<'s> Output<'s> {
             self.add_segment(base)?;
         }
         self.waiting.extend_from_slice(batch);
-        self.segments.last_mut().expect("one is begun").written(incoming, &self.source.settings);
+        self.segments
+            .last_mut()
+            .expect("the output has a segment")
+            .written(incoming, &self.source.settings);
         if self.waiting.len() >= self.write_bytes { self.write_waiting() } else { Ok(()) }
     }
 
     /// Adds an aborted transaction, whose marker was just appended, to the transaction index.
     pub(super) fn append_aborted(&mut self, entry: &AbortedEntry) -> Result<(), CleanError> {
-        let segment = self.segments.last_mut().expect("one is begun");
+        let segment = self.segments.last_mut().expect("the output has a segment");
         match segment.write_aborted(entry) {
             Ok(()) => {
                 segment.keep_aborted(entry);
@@ -89,7 +93,8 @@ impl<'s> Output<'s> {
         }
     }
 
-    /// Completes and syncs the files, gives them the age of `modified` and renames them to `.swap`, the last one first. Blocks.
+    /// Completes and syncs the files, sets their modification time and renames them to `.swap`, the
+    /// last segment first. Blocks.
     pub(super) fn finish(mut self, modified: Timestamp) -> Result<Vec<Arc<Segment>>, CleanError> {
         match self.complete(modified) {
             Ok(segments) => Ok(segments),
@@ -106,7 +111,7 @@ impl<'s> Output<'s> {
         }
         self.unsynced.iter().try_for_each(|file| file.sync())?;
         let files = &self.source.env.files;
-        // The names of the `.cleaned` files must be there before those of any `.swap` can be.
+        // The `.cleaned` names must be durable before any `.swap` name can be.
         files.sync_dir(&self.source.directory)?;
         for segment in self.segments.iter_mut().rev() {
             segment.rest()?;
@@ -130,7 +135,7 @@ impl<'s> Output<'s> {
         let env = &self.source.env;
         let directory = Arc::clone(&self.source.directory);
         let files = SegmentFiles::cleaned(Arc::clone(&env.files), directory, base);
-        // What an earlier round could not remove.
+        // Delete the leftovers of an earlier round.
         files.remove()?;
         let index = SegmentIndex::new(base, EntryCounts::default());
         let segment = Arc::new(Segment::new(base, Arc::new(files), Arc::new(index), 0));
@@ -173,7 +178,8 @@ impl<'s> Output<'s> {
     }
 }
 
-/// Waits for the disk behind each piece that is complete. Pieces end at multiples of their size, so that no page is written twice.
+/// Waits for the write-back of each complete chunk. Chunks are aligned, so that no page is written
+/// twice.
 fn write_piece_by_piece(log: &dyn File, mut bytes: &[u8], mut position: u64) -> io::Result<()> {
     let piece_bytes = PIECE_BYTES as u64;
     while let Some((part, rest)) =
@@ -186,13 +192,13 @@ fn write_piece_by_piece(log: &dyn File, mut bytes: &[u8], mut position: u64) -> 
     log.write_all_at(bytes, position)
 }
 
-/// Removes the files of segments that are in no log.
+/// Deletes the files of segments that are not part of a log.
 pub(super) fn remove_all<'s>(segments: impl Iterator<Item = &'s Segment>) {
     for segment in segments {
         if let Err(error) = segment.files.remove() {
-            // The next start removes them.
+            // The next startup deletes them.
             let path = segment.files.path(FileKind::Log);
-            tracing::warn!(file = %path.display(), %error, "an abandoned segment could not be removed");
+            tracing::warn!(file = %path.display(), %error, "failed to delete an abandoned .cleaned or .swap segment; the next startup will clean it up");
         }
     }
 }

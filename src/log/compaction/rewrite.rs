@@ -1,7 +1,8 @@
-//! The bytes of a batch that lost records or got a delete horizon (Kafka's `buildRetainedRecordsInto`).
+//! Encodes a batch that has lost records or gained a delete horizon (Kafka's
+//! `buildRetainedRecordsInto`).
 //!
-//! Base offset, last offset, producer, sequence and codec stay, offsets keep their gaps; base timestamp, largest timestamp,
-//! count and checksum are those of what is left.
+//! The base offset, last offset, record offsets, producer, sequence and codec are preserved. The
+//! base timestamp, max timestamp, count and checksum are recomputed from the retained records.
 
 use std::io;
 
@@ -17,20 +18,21 @@ use crate::log::codec::record::{Headers, Record};
 use crate::log::codec::scan::StoredBatch;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
-/// Why a batch cannot be written anew.
+/// Why a batch cannot be rewritten.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RewriteError {
     #[error(transparent)]
     Records(#[from] ReadRecordError),
-    #[error("its records cannot be compressed: {0}")]
+    #[error("compressing the retained records failed: {0}")]
     Compress(io::Error),
-    #[error("its offsets lie too far apart for one batch")]
+    #[error("the retained offsets are too far apart for one batch")]
     Offsets,
-    #[error("it would have more than 2 GiB")]
+    #[error("the rewritten batch would exceed 2 GiB")]
     TooLarge,
 }
 
-/// Appends `batch` with only the records that `kept` names, at least one.
+/// Appends `batch` with only the records that are set in `kept`, of which there must be at least
+/// one.
 pub(super) fn rewrite_batch(
     header: &BatchHeader,
     batch: &StoredBatch<'_>,
@@ -53,7 +55,7 @@ pub(super) fn rewrite_batch(
     new.finish(header, out)
 }
 
-/// Appends a batch of magic 2 with those messages of magic 0 or 1 that `kept` names, at least one.
+/// As [`rewrite_batch`], converting messages of magic 0 or 1 to a magic 2 batch.
 pub(super) fn rewrite_messages(
     batch: &StoredBatch<'_>,
     messages: &LegacyMessages<'_>,
@@ -102,7 +104,7 @@ fn legacy_header(
     timestamp_type: TimestampType,
     base_offset: Offset,
 ) -> BatchHeader {
-    // Read already, so there is such a codec.
+    // The messages were already decoded, so the codec is valid.
     let codec = codec_of(i16::from(batch.bytes()[17])).unwrap_or(Codec::None);
     BatchHeader {
         base_offset,
@@ -130,7 +132,7 @@ struct NewBatch {
 }
 
 impl NewBatch {
-    /// `horizon` stands in the place of the base timestamp.
+    /// `horizon`, if given, is used as the base timestamp.
     fn begin(horizon: Option<Timestamp>, out: &mut Vec<u8>) -> Self {
         let start = out.len();
         out.resize(start + HEADER_LEN, 0);
@@ -145,7 +147,7 @@ impl NewBatch {
         self.max_timestamp = self.max_timestamp.max(timestamp);
     }
 
-    /// Compresses the records and writes the header in front of them.
+    /// Compresses the records and writes the header before them.
     fn finish(self, header: BatchHeader, out: &mut Vec<u8>) -> Result<(), RewriteError> {
         let records = self.start + HEADER_LEN;
         let codec = codec_of(header.attributes).unwrap_or(Codec::None);
@@ -175,7 +177,7 @@ impl NewBatch {
 /// Writes the header and the checksum of a whole batch.
 fn write_header(header: &BatchHeader, batch: &mut [u8]) {
     let first: &mut [u8; HEADER_LEN] =
-        batch.first_chunk_mut().expect("room for the header was made before the records");
+        batch.first_chunk_mut().expect("space for the header was reserved");
     header.write(first);
     let crc = compute_crc(batch);
     set_crc(batch, crc);

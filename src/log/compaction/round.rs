@@ -1,7 +1,9 @@
-//! One cleaning of one log: the map of its dirty part, then group by group everything up to where the map reaches.
+//! One round of cleaning a log: maps its dirty part, then rewrites the segments group by group up
+//! to the end of the mapped range.
 //!
-//! A round reads a view and writes files beside the log; whoever drives it puts each finished group into the log with
-//! [`Log::replace`](crate::log::Log::replace), under the appender's lock, before it asks for the next.
+//! A round reads a view and writes new files into the log's directory. The caller swaps each
+//! finished group into the log with [`Log::replace`](crate::log::Log::replace), under the
+//! appender's lock, before it requests the next.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,28 +20,28 @@ use crate::env::{ByteBudget, BytePermit};
 use crate::log::segment::Segment;
 use crate::types::{Offset, Timestamp};
 
-/// A cleaning in progress.
+/// A cleaning round in progress.
 #[derive(Debug)]
 pub struct Round {
     source: CleaningSource,
     range: DirtyRange,
     limits: CleaningLimits,
     newest: Newest,
-    /// For the copy of the producers in `source`.
+    /// Accounts for the copy of the producer state in `source`.
     _producers_permit: BytePermit,
     now: Timestamp,
-    /// Tombstones of magic 0 and 1 go from segments that are no younger.
+    /// Tombstones of magic 0 and 1 are removed from segments that were last modified by this time.
     legacy_horizon: i64,
     groups: VecDeque<Vec<Sealed>>,
     transactions: Transactions,
     tally: Tally,
 }
 
-/// A segment and where the next one begins.
+/// A segment and the base offset of the next one.
 type Sealed = (Arc<Segment>, Offset);
 
 impl Round {
-    /// Makes the map and the groups. Reads the dirty part; blocks for as long as that takes.
+    /// Builds the key map and the groups. Blocks while it reads the dirty part.
     pub fn begin(
         source: CleaningSource,
         range: DirtyRange,
@@ -69,7 +71,7 @@ impl Round {
         })
     }
 
-    /// Writes the next group; `None` after the last. Blocks for as long as reading and writing it takes.
+    /// Cleans the next group; `None` after the last. Blocks while it reads and writes the group.
     pub fn next(&mut self, pace: &dyn Pace) -> Result<Option<Replacement>, CleanError> {
         let Some(group) = self.groups.pop_front() else { return Ok(None) };
         let base = group.first().map_or(Offset::ZERO, |(first, _)| first.base);
@@ -100,17 +102,17 @@ impl Round {
         Ok(Some(Replacement { old, new }))
     }
 
-    /// First offset that is not clean once the round is over: what the cleaner's checkpoint then says.
+    /// The first dirty offset after the round, for the cleaner checkpoint.
     pub fn end(&self) -> Offset {
         self.newest.end
     }
 
-    /// What was read and what stayed so far.
+    /// The statistics so far.
     pub fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// Keys in the map, and the bytes that it takes.
+    /// The number of keys in the map, and its memory in bytes.
     pub fn map_size(&self) -> (usize, usize) {
         match &self.newest.numbered {
             Some(numbered) => (numbered.keys, numbered.bytes()),
@@ -119,7 +121,7 @@ impl Round {
     }
 }
 
-/// What it takes to clean one segment into the output.
+/// The context for cleaning one segment into the output.
 struct SegmentWork<'w> {
     source: &'w CleaningSource,
     limits: &'w CleaningLimits,
@@ -164,8 +166,8 @@ fn to_size((segment, end): &Sealed) -> SegmentSize {
     SegmentSize { base: segment.base, end: *end, len: segment.sealed_len, entries }
 }
 
-/// Tombstones of magic 0 and 1 know no horizon: they go when the last segment that was clean before this round is
-/// `delete.retention.ms` younger than theirs.
+/// Tombstones of magic 0 and 1 have no delete horizon. They are removed once the last segment that
+/// was clean before this round is `delete.retention.ms` newer than theirs.
 fn legacy_horizon(source: &CleaningSource, range: DirtyRange) -> Result<i64, CleanError> {
     let clean = source.segments_between(Offset::ZERO, range.from);
     let Some((last, _)) = clean.last() else { return Ok(0) };

@@ -1,7 +1,7 @@
-//! What a round reads: sealed segments of one view, batch by batch.
+//! The input of a round: the sealed segments of one view, read batch by batch.
 //!
-//! A batch whose checksum is wrong ends the round: writing it anew would give it a right checksum, and a map of damaged keys would remove
-//! what is good.
+//! A batch with a wrong checksum ends the round. Rewriting it would give it a valid checksum, and
+//! mapping corrupt keys would remove valid records.
 
 use std::ops::Range;
 use std::path::Path;
@@ -19,10 +19,10 @@ use crate::log::segment::{FileKind, Segment};
 use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
-/// Where producers wait for syncs, no more is asked of the disk at a time, and nothing while the cleaner looks at it.
+/// If producers wait for fsync, the cleaner reads at most this much at a time, without read-ahead.
 const READ_BYTES_BESIDE_SYNCS: usize = 128 << 10;
 
-/// A log as it was when its cleaning began. Whoever cleans it holds no lock of the appender's.
+/// A snapshot of a log at the start of a round, so that the cleaner needs no lock.
 #[derive(Debug)]
 pub struct CleaningSource {
     pub(super) env: Env,
@@ -33,7 +33,7 @@ pub struct CleaningSource {
 }
 
 impl Log {
-    /// What a cleaning of this log reads. Costs a few words for each producer.
+    /// Takes the snapshot for a cleaning round. Costs a few words per producer.
     pub fn cleaning_source(&self) -> CleaningSource {
         let producers = self.producers.sorted().map(|(id, producer)| {
             let last = match producer.recent.last() {
@@ -53,12 +53,12 @@ impl Log {
 }
 
 impl CleaningSource {
-    /// True if producers wait for syncs, and so for whatever the cleaner has asked of the disk before them.
+    /// True if producers wait for fsync, and so for any I/O that the cleaner has queued before it.
     pub(super) fn has_syncs(&self) -> bool {
         self.settings.durability != Durability::Os
     }
 
-    /// The sealed segments with their ends that hold something in `from..to`.
+    /// The sealed segments that overlap `from..to`, with their end offsets.
     pub(super) fn segments_between(&self, from: Offset, to: Offset) -> Vec<(Arc<Segment>, Offset)> {
         let segments = &self.view.segments;
         let ends = segments.sealed.iter().skip(1).map(|next| next.base);
@@ -67,27 +67,28 @@ impl CleaningSource {
         overlapping.map(|(segment, end)| (Arc::clone(segment), end)).collect()
     }
 
-    /// When a segment was last written to; −1 if nobody knows.
+    /// The modification time of a segment; −1 if its file is missing.
     pub(super) fn modified(&self, segment: &Segment) -> Result<Timestamp, CleanError> {
         let path = segment.files.path(FileKind::Log);
         let stat = self.env.files.stat(&path).map_err(CleanError::of_read)?;
         Ok(stat.map_or(Timestamp::NONE, |stat| stat.modified))
     }
 
-    /// What was aborted in `range`, for one who is about to go through its batches.
+    /// Prepares the lookup of the aborted transactions in `range`, before a scan of its batches.
     pub(super) fn aborted_in(&self, range: Range<Offset>) -> AbortedAhead<'_> {
         AbortedAhead { view: &self.view, range: Some(range) }
     }
 }
 
-/// The aborted transactions of a range, looked up at its first transactional batch: a log without any is not searched for them.
+/// Looks up the aborted transactions of a range at its first transactional batch, so that a log
+/// without transactions needs no lookup.
 pub(super) struct AbortedAhead<'s> {
     view: &'s LogView,
     range: Option<Range<Offset>>,
 }
 
 impl AbortedAhead<'_> {
-    /// What must be announced in front of this batch.
+    /// Returns the aborted transactions that must be registered before this batch.
     pub(super) fn due_at(
         &mut self,
         batch: &StoredBatch<'_>,
@@ -108,12 +109,13 @@ pub(super) struct SegmentScan<'s> {
     segment: &'s Segment,
     end: Offset,
     reader: BatchReader,
-    /// Behind the last batch that was read.
+    /// The offset after the last batch that was read.
     next_offset: Offset,
 }
 
 impl<'s> SegmentScan<'s> {
-    /// From the batch with `from` on, or one a little before it; `read_bytes` at most at a time. `end` is where the next segment begins.
+    /// Starts at or shortly before the batch that contains `from`, with reads of at most
+    /// `read_bytes`. `end` is the base offset of the next segment.
     pub(super) fn begin(
         source: &CleaningSource,
         segment: &'s Segment,
@@ -121,7 +123,7 @@ impl<'s> SegmentScan<'s> {
         from: Offset,
         mut read_bytes: usize,
     ) -> Result<Self, CleanError> {
-        // A descriptor of the cleaner's own: consumers keep their read-ahead.
+        // The cleaner uses its own descriptor, so that consumers keep their read-ahead.
         let scan = segment.scan_once(from, segment.sealed_len).map_err(CleanError::of_read)?;
         let (file, position) = (Arc::clone(scan.file()), scan.position());
         if source.has_syncs() {
@@ -132,14 +134,14 @@ impl<'s> SegmentScan<'s> {
         Ok(Self { segment, end, reader, next_offset: segment.base })
     }
 
-    /// The next batch; its offsets follow those before. Its checksum is for the caller to look at.
+    /// Returns the next batch after checking its offsets. The caller verifies the checksum.
     pub(super) fn next(&mut self) -> Result<Option<StoredBatch<'_>>, CleanError> {
         let at = self.reader.position();
         let base = self.segment.base;
         let damaged = |reason: String| CleanError::Damaged { base, position: at, reason };
         let Some((_, batch)) = self.reader.next().map_err(CleanError::of_read)? else {
             if at < self.segment.sealed_len {
-                return Err(damaged("no batch can begin there".to_owned()));
+                return Err(damaged("invalid batch length or magic".to_owned()));
             }
             return Ok(None);
         };
@@ -153,7 +155,7 @@ impl<'s> SegmentScan<'s> {
         Ok(Some(batch))
     }
 
-    /// What to say of the batch that was read last, where it cannot be read.
+    /// Creates the error for the batch that was read last.
     pub(super) fn damaged(&self, batch_bytes: usize, reason: impl ToString) -> CleanError {
         CleanError::Damaged {
             base: self.segment.base,

@@ -1,12 +1,13 @@
-//! Finds the superseded records of a log whose keys do not fit the map, in time linear in the log.
+//! Finds the superseded records of a log whose keys do not fit the key map, in linear time.
 //!
-//! Without this each mapful of keys would cost a rewrite of the whole log. Instead the records are
-//! numbered from the start of the log, and each key's hash and number go into one of 512 buckets of
-//! a temporary file. Equal keys meet in one bucket, which does fit the map. What is left is one bit
-//! for each record. The hash is the map's, so keys collide no more often than without the file.
+//! Without this, each mapful of keys would cost a rewrite of the whole log. Instead the records are
+//! numbered from the start of the log, and each key's hash and record number go into one of 512
+//! buckets of a temporary file. Equal keys land in the same bucket, which does fit the map. The
+//! result is one bit per record. The hash is the map's, so collisions are no more likely than
+//! without the file.
 //!
-//! The file is unlinked as soon as it is open, and takes 24 bytes for each record. It consists of
-//! chunks of one size: position of the bucket's next chunk u64, entries (hash 16 bytes, number
+//! The file is unlinked as soon as it is open, and takes 24 bytes per record. It consists of
+//! equally sized chunks: position of the bucket's next chunk u64, entries (hash 16 bytes, number
 //! u64), CRC-32C u32 of both. It never outlives a round, so the layout needs no version.
 
 use std::io;
@@ -22,7 +23,7 @@ use crate::types::Offset;
 /// With less memory for the map than this, the buckets' buffers would be too small to be of use.
 pub(super) const SPILL_MEMORY_BYTES_MIN: usize = 1 << 20;
 
-/// Ends with `.deleted`, so that the next start removes it after a crash, Kafka's too.
+/// Ends with `.deleted`, so that after a crash both Highwater and Kafka delete it at startup.
 const FILE_NAME: &str = "cleaner-keys.deleted";
 const BUCKETS: usize = 512;
 const CHUNK_BYTES_MAX: usize = 16 << 10;
@@ -30,7 +31,7 @@ const LINK_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 24;
 const CHECKSUM_BYTES: usize = 4;
 
-/// The keys of a log while they are written.
+/// A spill file that is being written.
 #[derive(Debug)]
 pub(super) struct Spill {
     file: Arc<dyn File>,
@@ -38,7 +39,7 @@ pub(super) struct Spill {
     budget: Arc<ByteBudget>,
     buckets: Vec<Bucket>,
     chunk_entries: usize,
-    /// The end of the chunks that are written or promised.
+    /// The end of the chunks that are written or reserved.
     allocated: u64,
     /// Records numbered so far.
     records: u64,
@@ -54,11 +55,11 @@ struct Bucket {
     entries: usize,
 }
 
-/// Which records have a newer one of their key, by their number.
+/// A bitmap of superseded records, by record number.
 #[derive(Debug)]
 pub(super) struct NumberedRecords {
     superseded: Vec<u64>,
-    /// The number of the next record that the filter passes.
+    /// The number of the next record to be filtered.
     next: u64,
     /// Distinct keys.
     pub(super) keys: usize,
@@ -96,9 +97,9 @@ impl Spill {
         })
     }
 
-    /// Numbers the `count` records of the next batch; the first number. Their bits may take half
-    /// of the memory. A bucket then holds at most 1/128 as many keys as there are bytes, and its
-    /// map has slots for 1/72.
+    /// Assigns numbers to the `count` records of the next batch, and returns the first. The bitmap
+    /// may take half of the memory. A bucket then holds at most 1/128 as many keys as there are
+    /// bytes, and its map has slots for 1/72.
     pub(super) fn number(&mut self, count: u64) -> Result<u64, Full> {
         let first = self.records;
         if first + count > self.limits.bytes_max as u64 / 2 * 8 {
@@ -108,7 +109,7 @@ impl Spill {
         Ok(first)
     }
 
-    /// Record `number` has this key. Blocks now and then.
+    /// Adds the key of record `number`. Blocks when a chunk is flushed.
     pub(super) fn put(&mut self, hash: KeyHash, number: u64) -> io::Result<()> {
         let at = hash.bucket(BUCKETS);
         let bucket = &mut self.buckets[at];
@@ -130,7 +131,7 @@ impl Spill {
         Ok(())
     }
 
-    /// Passes each bucket through a map. Blocks.
+    /// Finds the superseded records by loading each bucket into a key map. Blocks.
     pub(super) fn resolve(mut self, pace: &dyn Pace) -> Result<NumberedRecords, CleanError> {
         for at in 0..BUCKETS {
             if self.buckets[at].chunk.len() > LINK_BYTES {
@@ -171,7 +172,7 @@ impl Spill {
             for some in entries.chunks(KEYS_AT_A_TIME) {
                 keys.fetch(some.iter().map(|entry| decode(entry).0));
                 for (hash, number) in some.iter().map(decode) {
-                    // Numbers rise as offsets do, which is all that the map needs of them.
+                    // Record numbers increase like offsets, which is all that the map requires.
                     let older = keys.put(hash, Offset::new(number.cast_signed()));
                     if let Some(older) = older.map_err(|_| CleanError::NoMemory)? {
                         records.mark(older.get().cast_unsigned());
@@ -213,7 +214,7 @@ fn decode(entry: &[u8; ENTRY_BYTES]) -> (KeyHash, u64) {
 }
 
 impl NumberedRecords {
-    /// Passes the `count` records of the next batch; the first number.
+    /// Advances over the `count` records of the next batch, and returns the first number.
     pub(super) fn advance(&mut self, count: u64) -> u64 {
         self.next += count;
         self.next - count

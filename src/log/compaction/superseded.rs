@@ -1,8 +1,9 @@
-//! Which records of the dirty part have a newer one of their key behind them: one bit for each offset.
+//! A bitmap of the records in the dirty part that have a newer record with the same key: one bit
+//! per offset.
 //!
-//! The first pass finds this out as it maps the keys. Where it is known the second pass need neither hash a key nor look it
-//! up, and a batch of which nothing stays is not looked into at all. The bits count against the byte budget; offsets that
-//! they do not reach are looked up in the map of keys.
+//! The first pass fills it while mapping the keys. Within its range the second pass need not hash
+//! or look up keys, and does not decode a batch that is entirely superseded. The bitmap counts
+//! against the memory budget; offsets beyond it are looked up in the key map.
 
 use std::sync::Arc;
 
@@ -10,31 +11,31 @@ use crate::env::{ByteBudget, BytePermit};
 use crate::log::codec::batch::BatchHeader;
 use crate::types::Offset;
 
-/// Bits of a word.
+/// Bits per word.
 const WORD: u64 = u64::BITS as u64;
-/// Words of bits that hold anything.
+/// The size of the first allocation, in words.
 const WORDS_MIN: usize = 1 << 10;
 
-/// The bits; belong to one round of cleaning.
+/// The bitmap of one cleaning round.
 #[derive(Debug)]
 pub(super) struct Superseded {
-    /// Of the first bit.
+    /// The offset of the first bit.
     from: Offset,
     words: Vec<u64>,
-    /// What is at or above stays unknown.
+    /// Offsets beyond this many words are not covered.
     words_max: usize,
     budget: Arc<ByteBudget>,
     permit: Option<BytePermit>,
 }
 
 impl Superseded {
-    /// Nothing is superseded yet. Takes `bytes_max` at most, and none while nothing is marked.
+    /// Creates an empty bitmap, which allocates up to `bytes_max` once offsets are marked.
     pub(super) fn new(from: Offset, bytes_max: usize, budget: Arc<ByteBudget>) -> Self {
         let words_max = bytes_max / size_of::<u64>();
         Self { from, words: Vec::new(), words_max, budget, permit: None }
     }
 
-    /// There is a newer record of the key of the one at `offset`.
+    /// Marks the record at `offset` as superseded.
     pub(super) fn mark(&mut self, offset: Offset) {
         let Some((word, bit)) = self.place(offset) else { return };
         if word >= self.words.len() && !self.grow(word + 1) {
@@ -43,19 +44,20 @@ impl Superseded {
         self.words[word] |= bit;
     }
 
-    /// Whether the record at `offset` has a newer one of its key. Only where [`Superseded::knows`] says so.
+    /// True if the record at `offset` is superseded. Valid only where [`Superseded::covers`] is
+    /// true.
     #[inline]
     pub(super) fn has(&self, offset: Offset) -> bool {
         let Some((word, bit)) = self.place(offset) else { return false };
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// Whether it is known of every record of a batch.
+    /// True if the bitmap covers every offset of the batch.
     pub(super) fn knows(&self, batch: &BatchHeader) -> bool {
         self.place(batch.base_offset).is_some() && self.place(batch.last_offset()).is_some()
     }
 
-    /// How many records of a batch have a newer one of their key, as far as that is known.
+    /// The number of superseded records in a covered batch.
     pub(super) fn count(&self, batch: &BatchHeader) -> u64 {
         let Some((first, _)) = self.place(batch.base_offset) else { return 0 };
         let Some((last, _)) = self.place(batch.last_offset()) else { return 0 };
@@ -74,7 +76,7 @@ impl Superseded {
         marked
     }
 
-    /// Word and bit of an offset, if it is within reach.
+    /// The word and bit for an offset, if it is covered.
     #[inline]
     fn place(&self, offset: Offset) -> Option<(usize, u64)> {
         let relative = u64::try_from(offset.get().checked_sub(self.from.get())?).ok()?;
@@ -82,7 +84,7 @@ impl Superseded {
         Some((word, 1 << (relative % WORD)))
     }
 
-    /// Grows to `words` or more; where there is no memory, what is beyond stays unknown.
+    /// Grows to at least `words`. If the budget is exhausted, coverage ends at the current size.
     fn grow(&mut self, words: usize) -> bool {
         let len = words.max(self.words.len() * 2).max(WORDS_MIN).min(self.words_max);
         let Some(permit) = self.budget.try_take(len * size_of::<u64>()) else {

@@ -1,8 +1,9 @@
-//! Cleaned segments take the place of those that they were made of (Kafka's `LocalLog.replaceSegments`).
+//! Swaps cleaned segments into the log in place of their sources (Kafka's
+//! `LocalLog.replaceSegments`).
 //!
-//! Only renames happen under the appender's lock: the old files to `.deleted`, where readers with an older view find them until
-//! they are removed, then the new ones from `.swap` to their names. After a crash at any step the sweep at the next opening
-//! finishes it.
+//! Only renames happen under the appender's lock: first the old files to `.deleted`, where readers
+//! with an older view still find them, then the new files from `.swap` to their final names. After
+//! a crash at any step, `recovery::complete_swaps` completes the swap.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,26 +14,26 @@ use crate::log::segment::{FileKind, Segment, SegmentList, Suffix};
 use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
-/// Finished segments, and those whose place they take.
+/// Cleaned segments, and the segments that they replace.
 #[derive(Debug)]
 pub struct Replacement {
     pub(super) old: Vec<Arc<Segment>>,
     pub(super) new: Vec<Arc<Segment>>,
 }
 
-/// Why cleaned segments were not taken in.
+/// Why cleaned segments were not swapped in.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplaceError {
-    /// Some of the old ones are not in the log any more; the log is as before.
+    /// Some of the old segments have left the log; the log is unchanged.
     #[error("segments were deleted while they were cleaned")]
     Changed,
-    /// Names on disk are not what they should be: nothing must be written to the log any more.
+    /// The file names on disk are inconsistent, so the log must not be written to any more.
     #[error("segments could not be renamed: {0}")]
     Rename(io::Error),
 }
 
 impl Replacement {
-    /// Removes the files of one that is not taken in. Blocks.
+    /// Deletes the new files of a replacement that will not be swapped in. Blocks.
     pub fn abandon(&self) {
         remove_all(self.new.iter().map(AsRef::as_ref));
     }
@@ -45,8 +46,8 @@ impl Replacement {
 }
 
 impl Log {
-    /// Takes cleaned segments in. Renames, but syncs nothing: the directory is in the next sync work. The old files go with
-    /// [`Log::take_removal`].
+    /// Swaps cleaned segments in. Renames files but syncs nothing; the directory joins the next
+    /// sync. The old files are deleted through [`Log::take_removal`].
     pub fn replace(
         &mut self,
         replacement: &Replacement,
@@ -69,7 +70,7 @@ impl Log {
     fn rename(&mut self, replacement: &Replacement, now: Timestamp) -> io::Result<()> {
         let bases: BTreeSet<Offset> = replacement.new.iter().map(|new| new.base).collect();
         for old in &replacement.old {
-            // Producer state at a base that is still there is worth keeping.
+            // Keep the producer snapshot at a base offset that still exists.
             let kept = bases.contains(&old.base);
             let kinds: &[FileKind] = if kept { &FileKind::OF_A_SEGMENT } else { &FileKind::ALL };
             self.delete_later(old, kinds, now)?;
@@ -82,7 +83,7 @@ impl Log {
     }
 }
 
-/// Where these segments stand, one behind the other.
+/// The index at which `old` occurs consecutively in `sealed`.
 fn position_of(sealed: &[Arc<Segment>], old: &[Arc<Segment>]) -> Option<usize> {
     let first = old.first()?;
     let at = sealed.iter().position(|segment| Arc::ptr_eq(segment, first))?;

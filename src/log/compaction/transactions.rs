@@ -1,7 +1,9 @@
-//! Which transactions are open while the cleaner goes through a log from its start (Kafka's `CleanedTransactionMetadata`).
+//! Tracks open transactions while the cleaner scans a log from its start (Kafka's
+//! `CleanedTransactionMetadata`).
 //!
-//! Everything below the last stable offset is decided, and the transaction indexes tell ahead which data was aborted: it goes at
-//! once. A marker may go once nothing of its transaction is left in front of it.
+//! All transactions below the last stable offset are complete, and the transaction indexes list the
+//! aborted ones in advance, so their data is removed at once. A marker can be removed once its
+//! transaction has no data left.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
@@ -11,19 +13,19 @@ use crate::log::codec::marker::EndMarker;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::types::{Offset, Outcome, ProducerId};
 
-/// The state at one place of the log.
+/// The transaction state at the current position of a scan.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     committed: HashSet<ProducerId>,
     aborted: HashMap<ProducerId, Aborted>,
-    /// Those that begin further on, the first on top.
+    /// Aborted transactions that start later, ordered by first offset.
     coming: BinaryHeap<Reverse<Coming>>,
 }
 
 #[derive(Debug)]
 struct Aborted {
     entry: AbortedEntry,
-    /// There is a batch of it in front of the marker.
+    /// A data batch of the transaction has been seen.
     has_data: bool,
 }
 
@@ -36,20 +38,21 @@ struct Coming {
     last_stable_offset: Offset,
 }
 
-/// What becomes of a control batch.
+/// Whether a control batch must be retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MarkerFate {
-    /// Data of its transaction is there.
+    /// Its transaction still has data.
     Needed,
-    /// As `Needed`, and the abort belongs into the transaction index.
+    /// As `Needed`, and the transaction index needs this entry.
     NeededAbort(AbortedEntry),
-    /// It may go once its delete horizon has passed.
+    /// It can be removed once its delete horizon has passed.
     Unneeded,
 }
 
 impl Transactions {
-    /// Aborted transactions whose data may follow. One that several segments announce begins once: what they announce again
-    /// is looked at in front of its marker, while it is open.
+    /// Registers aborted transactions whose data may follow. Several segments may register the same
+    /// one; the duplicate is ignored, because it is processed before the marker, while the
+    /// transaction is open.
     pub(super) fn announce(&mut self, entries: impl IntoIterator<Item = AbortedEntry>) {
         for entry in entries {
             self.coming.push(Reverse(Coming {
@@ -61,7 +64,7 @@ impl Transactions {
         }
     }
 
-    /// Passes a batch of data; true if it was aborted.
+    /// Processes a data batch; returns true if it was aborted.
     pub(super) fn pass_data(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
@@ -79,7 +82,7 @@ impl Transactions {
         }
     }
 
-    /// Passes a control batch; `marker` is what it says.
+    /// Processes a control batch with the content `marker`.
     pub(super) fn pass_control(
         &mut self,
         header: &BatchHeader,
@@ -96,7 +99,7 @@ impl Transactions {
                 MarkerFate::Needed
             }
             Some(Outcome::Commit) => MarkerFate::Unneeded,
-            // Cleaned before, kept for its producer.
+            // An earlier cleaning emptied this marker, and retained it for the producer state.
             None if header.records_count == 0 => MarkerFate::Unneeded,
             None => MarkerFate::Needed,
         }
@@ -155,7 +158,7 @@ mod tests {
         assert_eq!(open.pass_control(&header(1, 6, true), COMMIT), MarkerFate::Needed);
         assert!(open.pass_data(&header(1, 10, true)));
         assert!(!open.pass_data(&header(2, 11, true)), "another producer");
-        assert!(!open.pass_data(&header(1, 12, false)), "no part of a transaction");
+        assert!(!open.pass_data(&header(1, 12, false)), "not transactional");
         let fate = open.pass_control(&header(1, 30, true), ABORT);
         assert_eq!(fate, MarkerFate::NeededAbort(aborted(1, 10, 30)));
         assert!(!open.pass_data(&header(1, 31, true)), "the next one");

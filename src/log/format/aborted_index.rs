@@ -1,8 +1,9 @@
-//! `.txnindex`: the aborted transactions whose marker lies in a segment (Kafka's `TransactionIndex`, `AbortedTxn`).
+//! `.txnindex`: the aborted transactions whose markers are in a segment (Kafka's `TransactionIndex`
+//! and `AbortedTxn`).
 //!
-//! Entries of 34 bytes, nothing else: version i16 (0), producer id i64, first offset i64, last offset i64 (of the ABORT
-//! marker), last stable offset i64 right after the abort. Last offsets increase strictly. The file exists only if there is
-//! an entry.
+//! A sequence of 34-byte entries: version i16 (0), producer id i64, first offset i64, last offset
+//! i64 (of the abort marker), and the last stable offset i64 after the abort. Last offsets increase
+//! strictly. Kafka creates the file only with its first entry.
 
 use super::field;
 use crate::types::{Offset, ProducerId};
@@ -15,54 +16,39 @@ const VERSION: i16 = 0;
 /// One aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedEntry {
-    /// Its producer.
     pub producer_id: ProducerId,
-    /// Its first record in the partition; it may lie in an earlier segment.
+    /// The offset of its first record in the partition, which may be in an earlier segment.
     pub first_offset: Offset,
-    /// Its ABORT marker.
+    /// The offset of its abort marker.
     pub last_offset: Offset,
-    /// First offset of the oldest transaction still open after the abort; without one, that behind the marker.
+    /// The first offset of the oldest transaction that is still open after the abort, or else the
+    /// offset after the marker.
     pub last_stable_offset: Offset,
 }
 
-/// The bytes are no index of aborted transactions. It is to be rebuilt from the log.
+/// Why a transaction index is corrupt and must be rebuilt. `at` is the zero-based entry number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AbortedIndexDamage {
-    /// Not whole entries.
-    #[error("{0} bytes are no whole entries of {ENTRY_LEN}")]
+    /// The length is not a multiple of the entry size.
+    #[error("the length {0} is not a multiple of the entry size {ENTRY_LEN}")]
     Length(usize),
-    /// Written by something else.
+    /// An entry has an unknown version.
     #[error("entry {at}: version {version} is not supported")]
-    Version {
-        /// Counted from 0.
-        at: usize,
-        /// In the entry.
-        version: i16,
-    },
-    /// Offsets that cannot be: below the segment or falling.
+    Version { at: usize, version: i16 },
+    /// A last offset is below the segment or does not increase.
     #[error("entry {at}: last offset {last_offset} must be above {before}")]
     Order {
-        /// Counted from 0.
         at: usize,
-        /// In the entry.
         last_offset: Offset,
-        /// Last offset of the entry before, or one less than the base of the segment.
+        /// The last offset of the previous entry, or the segment's base offset minus one.
         before: Offset,
     },
-    /// Offsets of one entry that contradict each other.
-    #[error("entry {at}: a transaction does not begin at {first_offset} and end at {last_offset}")]
-    Inverted {
-        /// Counted from 0.
-        at: usize,
-        /// In the entry.
-        first_offset: Offset,
-        /// In the entry.
-        last_offset: Offset,
-    },
+    /// The fields of one entry contradict each other.
+    #[error("entry {at}: invalid transaction from offset {first_offset} to {last_offset}")]
+    Inverted { at: usize, first_offset: Offset, last_offset: Offset },
 }
 
 impl AbortedEntry {
-    /// The entry's bytes.
     pub fn encode(&self) -> [u8; ENTRY_LEN] {
         let mut entry = [0; ENTRY_LEN];
         entry[..2].copy_from_slice(&VERSION.to_be_bytes());
@@ -73,7 +59,8 @@ impl AbortedEntry {
         entry
     }
 
-    /// Its marker comes last, and nothing behind that was decided by it.
+    /// The marker must follow the first offset, and the last stable offset cannot be beyond the
+    /// offset after it.
     fn is_consistent(&self) -> bool {
         let begins = (0..self.last_offset.get()).contains(&self.first_offset.get());
         let stable =
@@ -91,7 +78,7 @@ impl AbortedEntry {
     }
 }
 
-/// Reads the index of the segment with this base.
+/// Decodes the index of the segment with this base offset.
 pub fn decode(bytes: &[u8], base: Offset) -> Result<Vec<AbortedEntry>, AbortedIndexDamage> {
     let (raw, rest) = bytes.as_chunks::<ENTRY_LEN>();
     if !rest.is_empty() {

@@ -1,16 +1,16 @@
-//! Entries of one fixed length, nothing else: what `.index` and `.timeindex` have in common.
+//! A sequence of fixed-length entries: the common structure of `.index` and `.timeindex`.
 
 use std::marker::PhantomData;
 
 use crate::types::Offset;
 
-/// An entry of `LEN` bytes; any bytes are one.
+/// An entry of `LEN` bytes. Decoding cannot fail.
 pub trait Entry<const LEN: usize> {
-    /// Reads the entry in the index of the segment with this base.
+    /// Decodes an entry of the segment with this base offset.
     fn decode(raw: &[u8; LEN], base: Offset) -> Self;
 }
 
-/// The entries of one index, read where they lie.
+/// A borrowed view of the entries of one index.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a, E, const LEN: usize> {
     pub(super) base: Offset,
@@ -19,12 +19,12 @@ pub struct Entries<'a, E, const LEN: usize> {
 }
 
 impl<'a, E: Entry<LEN>, const LEN: usize> Entries<'a, E, LEN> {
-    /// Reads the index of the segment with this base. Bytes behind the last whole entry are left out.
+    /// Wraps the index of the segment with this base offset. A trailing partial entry is ignored.
     pub fn new(bytes: &'a [u8], base: Offset) -> Self {
         Self { base, raw: bytes.as_chunks().0, entry: PhantomData }
     }
 
-    /// The first `entries` alone.
+    /// Limits the view to the first `entries`.
     pub fn prefix(self, entries: usize) -> Self {
         Self { raw: &self.raw[..entries.min(self.len())], ..self }
     }
@@ -50,7 +50,8 @@ impl<'a, E: Entry<LEN>, const LEN: usize> Entries<'a, E, LEN> {
         self.iter().next_back()
     }
 
-    /// The last of the leading entries for which `holds` is true; entries are sorted by it.
+    /// Returns the last entry for which `predicate` is true; it must be true for a prefix of the
+    /// entries.
     pub(super) fn last_where(&self, holds: impl Fn(&E) -> bool) -> Option<E> {
         let after = self.raw.partition_point(|raw| holds(&E::decode(raw, self.base)));
         after.checked_sub(1).map(|at| E::decode(&self.raw[at], self.base))

@@ -1,34 +1,29 @@
-//! `leader-epoch-checkpoint` of a partition: from which offset on each leader epoch wrote (Kafka's
+//! `leader-epoch-checkpoint`: the start offset of each leader epoch of a partition (Kafka's
 //! `LeaderEpochCheckpointFile`).
 //!
-//! A text checkpoint (see [`crate::storage::checkpoint_file`]) of lines `epoch start-offset`, both increasing strictly.
+//! A text checkpoint (see [`crate::storage::checkpoint_file`]) with lines `epoch start-offset`;
+//! both increase strictly.
 
 use crate::storage::checkpoint_file::{self, CheckpointError};
 use crate::types::{LeaderEpoch, Offset};
 
-/// Where a leader epoch begins.
+/// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
-    /// The epoch.
     pub epoch: LeaderEpoch,
-    /// Its first offset; the epoch before ends here.
+    /// The first offset of the epoch, which is the end offset of the previous one.
     pub start: Offset,
 }
 
-/// The bytes are no leader epoch checkpoint.
+/// Why a leader epoch checkpoint is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderEpochsDamage {
-    /// Not even a checkpoint.
+    /// The file is not a valid text checkpoint.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
     /// Epochs or offsets do not increase.
     #[error("epoch {} at {} follows epoch {} at {}", .after.epoch, .after.start, .before.epoch, .before.start)]
-    Order {
-        /// An entry.
-        before: EpochStart,
-        /// The one behind it.
-        after: EpochStart,
-    },
+    Order { before: EpochStart, after: EpochStart },
 }
 
 /// Writes the checkpoint.

@@ -1,7 +1,7 @@
-//! The files beside a segment, one file here per format: encode, decode, version, checksum.
+//! The formats of the index, snapshot and metadata files of a partition, one module each.
 //!
-//! Pure functions over bytes; who reads and writes the files is not known here. Decoding gives typed errors for anything
-//! that Kafka would not have written, and never allocates more than a small multiple of the bytes given.
+//! Pure functions over bytes, with no I/O. Decoding returns a typed error for anything that Kafka
+//! would not have written, and never allocates more than a small multiple of its input.
 
 pub mod aborted_index;
 pub mod entries;
@@ -20,10 +20,10 @@ fn field<const N: usize, const LEN: usize>(entry: &[u8; LEN], at: usize) -> [u8;
     out
 }
 
-/// `offset` as indexes store it, relative to the base of the segment.
+/// Encodes `offset` relative to the segment's base offset.
 ///
 /// # Panics
-/// If it lies outside the segment: a segment is rolled before that (see `OffsetIndex` in Kafka).
+/// If it is outside the segment, which is rolled before that happens (see Kafka's `OffsetIndex`).
 fn relative(offset: Offset, base: Offset) -> [u8; 4] {
     let relative = offset.get().checked_sub(base.get()).and_then(|delta| i32::try_from(delta).ok());
     relative
@@ -32,7 +32,7 @@ fn relative(offset: Offset, base: Offset) -> [u8; 4] {
         .to_be_bytes()
 }
 
-/// The offset that an index stores as `relative`; saturates, so that damaged bytes do no harm.
+/// Decodes a relative offset. Saturates, so that corrupt bytes cannot overflow.
 fn absolute(relative: [u8; 4], base: Offset) -> Offset {
     Offset::new(base.get().saturating_add(i64::from(i32::from_be_bytes(relative))))
 }

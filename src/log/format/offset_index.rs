@@ -1,10 +1,11 @@
-//! `.index`: where in a segment a batch lies (Kafka's `OffsetIndex`).
+//! `.index`: maps offsets to positions in a segment (Kafka's `OffsetIndex`).
 //!
-//! Entries of 8 bytes, nothing else: last offset of the batch relative to the segment's base i32, position of the batch in
-//! the `.log` i32. Offsets and positions increase strictly. The first batch of a segment has no entry.
+//! A sequence of 8-byte entries: the batch's last offset relative to the segment's base offset i32,
+//! and its position in the `.log` i32. Offsets and positions increase strictly. The first batch of
+//! a segment has no entry.
 //!
-//! Kafka preallocates the file with zeros and trims it when it closes; [`OffsetIndex::sound_entries`] finds the end of what
-//! was really written.
+//! Kafka preallocates the file with zeros and trims it on close; [`OffsetIndex::valid_entries`]
+//! finds the end of the written entries.
 
 use super::entries::{Entries, Entry};
 use super::{absolute, field, relative};
@@ -13,20 +14,20 @@ use crate::types::Offset;
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 8;
 
-/// One entry.
+/// An offset index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetEntry {
     /// Last offset of the batch.
     pub offset: Offset,
-    /// Where the batch begins in the `.log`.
+    /// The position of the batch in the `.log`.
     pub position: u32,
 }
 
 impl OffsetEntry {
-    /// The entry's bytes in the index of the segment with this base.
+    /// Encodes the entry for the segment with this base offset.
     ///
     /// # Panics
-    /// If the offset lies outside the segment or the position beyond 2³¹−1.
+    /// If the offset is outside the segment or the position exceeds 2³¹−1.
     pub fn encode(&self, base: Offset) -> [u8; ENTRY_LEN] {
         assert!(self.position <= i32::MAX as u32, "a segment is shorter than 2^31 bytes");
         let mut entry = [0; ENTRY_LEN];
@@ -45,18 +46,18 @@ impl Entry<ENTRY_LEN> for OffsetEntry {
     }
 }
 
-/// The entries of one index, read where they lie.
+/// A borrowed view of an offset index.
 pub type OffsetIndex<'a> = Entries<'a, OffsetEntry, ENTRY_LEN>;
 
 impl OffsetIndex<'_> {
-    /// The last entry at or below `target`: a scan for `target` may begin at its position. `None` sends it to the start of
-    /// the segment.
+    /// Returns the last entry at or below `target`, at whose position a scan for `target` can
+    /// start. `None` means the start of the segment.
     pub fn lookup(&self, target: Offset) -> Option<OffsetEntry> {
         self.last_where(|entry| entry.offset <= target)
     }
 
-    /// Number of leading entries that can be right for a `.log` of `log_len` bytes: strictly increasing and inside it. Zeros
-    /// of a preallocated file and leftovers of a crash come behind them.
+    /// The number of leading entries that increase strictly and point into a `.log` of `log_len`
+    /// bytes. Preallocated zeros and leftovers of a crash follow them.
     pub fn sound_entries(&self, log_len: u64) -> usize {
         let mut before = OffsetEntry { offset: Offset::new(self.base.get() - 1), position: 0 };
         let sound = |entry: &OffsetEntry| {

@@ -5,20 +5,20 @@
 //! topic_id: <22 characters>
 //! ```
 //!
-//! No line break at the end. Without this file Kafka sets the directory aside.
+//! No line break at the end. Kafka treats a directory without this file as a stray.
 
 use crate::types::TopicId;
 
-/// The bytes are no `partition.metadata`.
+/// Why a `partition.metadata` file is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionMetadataDamage {
     /// Not UTF-8.
-    #[error("it is not text")]
+    #[error("the file is not UTF-8")]
     NotText,
     /// The first line is not the version.
     #[error("line 1: `version: 0` is expected")]
     Version,
-    /// The second line is no topic id, or the zero id.
+    /// The second line is not a topic id, or is the zero id.
     #[error("line 2: `topic_id: ` and an id other than zero are expected")]
     TopicId,
     /// There are more lines.

@@ -1,9 +1,9 @@
-//! `<offset>.snapshot`: the producers of a partition as they stood before that offset (Kafka's `ProducerSnapshot.json`,
-//! `ProducerStateManager`).
+//! `<offset>.snapshot`: the producer state of a partition up to that offset (Kafka's
+//! `ProducerSnapshot.json`, `ProducerStateManager`).
 //!
-//! Version i16 (1), CRC-32C u32 of all that follows it, count i32, then per producer 46 bytes: producer id i64, epoch i16,
-//! last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first offset of the open
-//! transaction i64.
+//! Version i16 (1), CRC-32C u32 of all that follows it, count i32, then per producer 46 bytes:
+//! producer id i64, epoch i16, last sequence i32, last offset i64, offset delta i32, timestamp i64,
+//! coordinator epoch i32, first offset of the open transaction i64.
 
 use super::field;
 use crate::log::codec::batch::crc32c;
@@ -15,52 +15,42 @@ pub(in crate::log) const HEADER_LEN: usize = 10;
 /// Bytes of an entry.
 pub(in crate::log) const ENTRY_LEN: usize = 46;
 
-/// One producer with one of its batches: the newest, unless another entry of the same producer follows.
+/// One producer with one of its batches: the newest, unless another entry of the same producer
+/// follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// Who.
     pub producer_id: ProducerId,
-    /// Its newest epoch.
+    /// The producer's latest epoch.
     pub producer_epoch: ProducerEpoch,
     /// Sequence of its last record; −1 if only a marker was seen.
     pub last_sequence: i32,
     /// Offset of its last record; −1 if only a marker was seen.
     pub last_offset: Offset,
-    /// Records in its last batch less one.
+    /// The number of records in the batch, minus one.
     pub offset_delta: i32,
     /// Largest timestamp of its last batch or marker.
     pub timestamp: Timestamp,
     /// Epoch of the coordinator that wrote the last marker; −1 without one.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins, if it has one (−1 in the file).
+    /// The first offset of the open transaction, if any (−1 in the file otherwise).
     pub transaction_first_offset: Option<Offset>,
 }
 
-/// The bytes are no snapshot. The next older one is to be used.
+/// Why a snapshot is corrupt. Recovery then uses the next older one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotDamage {
-    /// Shorter than header and count.
+    /// The file is shorter than the header.
     #[error("{0} bytes are too short for a producer snapshot")]
     TooShort(usize),
-    /// Written by something else.
+    /// The version is unknown.
     #[error("version {0} is not supported")]
     Version(i16),
-    /// The bytes are not those that were written.
+    /// The checksum does not match.
     #[error("checksum {computed:#010x} where the header says {stored:#010x}")]
-    Checksum {
-        /// In the header.
-        stored: u32,
-        /// Of the bytes.
-        computed: u32,
-    },
-    /// Not as many entries as the header says.
+    Checksum { stored: u32, computed: u32 },
+    /// The number of entries differs from the count in the header.
     #[error("{bytes} bytes of entries where the header says {count} of {ENTRY_LEN}")]
-    Count {
-        /// In the header.
-        count: i32,
-        /// Behind it.
-        bytes: usize,
-    },
+    Count { count: i32, bytes: usize },
 }
 
 /// Writes a snapshot.
@@ -84,7 +74,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotDamage> {
     Ok(decode_entries(&bytes[HEADER_LEN..]).collect())
 }
 
-/// The header of a snapshot that is written or read piece by piece.
+/// The header of a snapshot that is written or read incrementally.
 #[derive(Debug)]
 pub(in crate::log) struct Header {
     count: i32,
@@ -100,7 +90,7 @@ impl Header {
         Self { count, stored_checksum: 0, checksum: crc32c(&count.to_be_bytes()), entry_bytes: 0 }
     }
 
-    /// From the first bytes of a snapshot.
+    /// Decodes the header from the first bytes of a snapshot.
     pub(in crate::log) fn decode(bytes: &[u8]) -> Result<Self, SnapshotDamage> {
         let header =
             bytes.first_chunk::<HEADER_LEN>().ok_or(SnapshotDamage::TooShort(bytes.len()))?;
@@ -116,13 +106,13 @@ impl Header {
         })
     }
 
-    /// Takes in the next bytes after the header.
+    /// Adds the next entry bytes to the checksum and the length.
     pub(in crate::log) fn cover(&mut self, entries: &[u8]) {
         self.checksum = ::crc32c::crc32c_append(self.checksum, entries);
         self.entry_bytes += entries.len();
     }
 
-    /// Once all entries are covered.
+    /// Encodes the header after all entries have been added.
     pub(in crate::log) fn encode(&self) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
         bytes[..2].copy_from_slice(&VERSION.to_be_bytes());
@@ -131,7 +121,7 @@ impl Header {
         bytes
     }
 
-    /// Once all of the file is covered.
+    /// Verifies the checksum and the count after all entries have been added.
     pub(in crate::log) fn verify(&self) -> Result<(), SnapshotDamage> {
         let Self { count, stored_checksum: stored, checksum: computed, entry_bytes: bytes } = *self;
         if stored != computed {
@@ -144,7 +134,7 @@ impl Header {
     }
 }
 
-/// The whole entries in `bytes`.
+/// Decodes the complete entries in `bytes`.
 pub(in crate::log) fn decode_entries(bytes: &[u8]) -> impl Iterator<Item = ProducerEntry> {
     bytes.as_chunks::<ENTRY_LEN>().0.iter().map(read)
 }
@@ -214,7 +204,7 @@ mod tests {
     fn every_cut_and_every_flipped_bit_is_damage() {
         let bytes = from_hex(SNAPSHOT);
         for cut in 0..bytes.len() {
-            assert!(decode(&bytes[..cut]).is_err(), "cut at {cut}");
+            assert!(decode(&bytes[..cut]).is_err(), "truncated at {cut}");
         }
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();

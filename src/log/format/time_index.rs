@@ -1,11 +1,12 @@
-//! `.timeindex`: from when on a segment holds records (Kafka's `TimeIndex`).
+//! `.timeindex`: maps timestamps to offsets in a segment (Kafka's `TimeIndex`).
 //!
-//! Entries of 12 bytes, nothing else: largest timestamp so far in the segment i64, last offset of the batch that first
-//! reached it, relative to the segment's base, i32. Timestamps increase strictly, offsets never fall. No record at or
-//! below the offset of an entry is newer than its timestamp.
+//! A sequence of 12-byte entries: the largest timestamp so far in the segment i64, and the last
+//! offset of the batch that first reached it, relative to the segment's base offset, i32.
+//! Timestamps increase strictly and offsets never decrease. No record at or below an entry's offset
+//! is newer than its timestamp.
 //!
-//! Kafka preallocates the file with zeros and trims it when it closes; [`TimeIndex::sound_entries`] finds the end of what
-//! was really written.
+//! Kafka preallocates the file with zeros and trims it on close; [`TimeIndex::valid_entries`] finds
+//! the end of the written entries.
 
 use super::entries::{Entries, Entry};
 use super::{absolute, field, relative};
@@ -14,7 +15,7 @@ use crate::types::{Offset, Timestamp};
 /// Bytes of an entry.
 pub const ENTRY_LEN: usize = 12;
 
-/// One entry.
+/// A time index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
     /// Largest timestamp up to and including that batch.
@@ -24,10 +25,10 @@ pub struct TimeEntry {
 }
 
 impl TimeEntry {
-    /// The entry's bytes in the index of the segment with this base.
+    /// Encodes the entry for the segment with this base offset.
     ///
     /// # Panics
-    /// If the offset lies outside the segment.
+    /// If the offset is outside the segment.
     pub fn encode(&self, base: Offset) -> [u8; ENTRY_LEN] {
         let mut entry = [0; ENTRY_LEN];
         entry[..8].copy_from_slice(&self.timestamp.get().to_be_bytes());
@@ -45,18 +46,19 @@ impl Entry<ENTRY_LEN> for TimeEntry {
     }
 }
 
-/// The entries of one index, read where they lie.
+/// A borrowed view of a time index.
 pub type TimeIndex<'a> = Entries<'a, TimeEntry, ENTRY_LEN>;
 
 impl TimeIndex<'_> {
-    /// The last entry at or before `target`: every record at or below its offset is no newer than `target`, so a search for
-    /// the first record at or after `target` may begin in the batch of that offset. `None` sends it to the start of the segment.
+    /// Returns the last entry at or before `target`. No record up to its offset is newer than
+    /// `target`, so a search for the first record at or after `target` can start at that offset's
+    /// batch. `None` means the start of the segment.
     pub fn lookup(&self, target: Timestamp) -> Option<TimeEntry> {
         self.last_where(|entry| entry.timestamp <= target)
     }
 
-    /// Number of leading entries that can be right for a segment whose last offset is `last_offset`. Zeros of a preallocated
-    /// file and leftovers of a crash come behind them.
+    /// The number of leading entries that are plausible for a segment that ends with `last_offset`.
+    /// Preallocated zeros and leftovers of a crash follow them.
     pub fn sound_entries(&self, last_offset: Offset) -> usize {
         let mut before = TimeEntry { timestamp: Timestamp::NONE, offset: self.base };
         let sound = |raw: &&[u8; ENTRY_LEN]| {

@@ -1,4 +1,4 @@
-//! The copy of a log while it is made.
+//! A future log: the copy of a log that is being built in another log directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,19 +15,19 @@ use crate::log::segment::{FileKind, Segment, SegmentFilesRef, base_of, file_name
 use crate::log::write::append::{LEADER_EPOCHS, PARTITION_METADATA};
 use crate::types::{Offset, TopicId};
 
-/// A log's copy in another directory. Belongs to one thread.
+/// A future log, owned by one thread.
 #[derive(Debug)]
 pub struct LogCopy {
     target: Target,
     segments: BTreeMap<Offset, SegmentCopy>,
     snapshots: BTreeSet<Offset>,
     unsynced: Vec<Arc<dyn File>>,
-    /// Where the view of the last pass ended.
+    /// The log end offset of the view that the last pass copied.
     end: Offset,
 }
 
 impl LogCopy {
-    /// Begins a copy in `directory`, in place of what an earlier attempt left there. Blocks.
+    /// Starts a future log in `directory`, discarding any earlier attempt. Blocks.
     pub fn begin(
         files: &Arc<dyn FileSystem>,
         directory: &Path,
@@ -43,7 +43,7 @@ impl LogCopy {
         };
         files.create_dir_all(directory).map_err(CopyError::of_target)?;
         copy.remove_remains()?;
-        // Tells every later life whose copy it is.
+        // Identifies the topic of the future log after a restart.
         let metadata = directory.join(PARTITION_METADATA);
         write_atomically(files.as_ref(), &metadata, &partition_metadata::encode(topic))
             .map_err(CopyError::of_target)?;
@@ -53,8 +53,8 @@ impl LogCopy {
         Ok(copy)
     }
 
-    /// None of it can be trusted: after a failed sync the page cache shows bytes that the disk
-    /// does not have, and that no later sync writes.
+    /// Nothing from an earlier attempt can be trusted: after a failed sync, the page cache has
+    /// bytes that are not on disk and that no later sync writes.
     fn remove_remains(&self) -> Result<(), CopyError> {
         let Target { files, directory } = &self.target;
         let entries = files.list(directory).map_err(CopyError::of_target)?;
@@ -62,23 +62,23 @@ impl LogCopy {
         remains.try_for_each(|entry| self.target.remove(&directory.join(&entry.name)))
     }
 
-    /// Where it lies.
+    /// The directory of the future log.
     pub fn directory(&self) -> &Arc<Path> {
         &self.target.directory
     }
 
-    /// Everything below it is copied.
+    /// All offsets below this one have been copied.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// Bytes of records in it.
+    /// The bytes of `.log` files copied.
     pub fn bytes(&self) -> u64 {
         self.segments.values().map(SegmentCopy::log_bytes).sum()
     }
 
-    /// Copies what the source shows and the copy lacks, and takes out what the source has lost; how many bytes of records were
-    /// copied. Blocks.
+    /// Runs one pass: copies what is new in the source, and deletes what the source no longer has.
+    /// Returns the `.log` bytes copied. Blocks.
     pub fn catch_up(&mut self, source: &CopySource, pace: &dyn Pace) -> Result<u64, CopyError> {
         let view = &source.view;
         self.take_out_gone(view)?;
@@ -93,13 +93,13 @@ impl LogCopy {
         if view.active_end > 0 {
             copied += self.copy_of(active)?.copy_log(view.active_end, pace)?;
         }
-        // Those behind it may be half written.
+        // Later snapshots may be incomplete.
         self.copy_snapshots(&source.directory, Some(active.base))?;
         self.end = view.log_end;
         Ok(copied)
     }
 
-    /// Bytes of records that a pass over `source` would copy.
+    /// The `.log` bytes that a pass over `source` would copy.
     pub fn missing_bytes(&self, source: &CopySource) -> u64 {
         let segments = &source.view.segments;
         let sealed = segments.sealed.iter().map(|segment| (segment, segment.sealed_len));
@@ -111,7 +111,7 @@ impl LogCopy {
         missing.sum()
     }
 
-    /// Makes durable what is not yet. Blocks.
+    /// Syncs everything that has been copied. Blocks.
     pub fn sync(&mut self) -> Result<(), CopyError> {
         let files = std::mem::take(&mut self.unsynced);
         files.iter().try_for_each(|file| file.sync()).map_err(CopyError::of_target)?;
@@ -122,8 +122,9 @@ impl LogCopy {
         self.target.files.sync_dir(&self.target.directory).map_err(CopyError::of_target)
     }
 
-    /// After the last pass, with the log in the caller's hands: indexes of the active segment, snapshots, epochs. Durable
-    /// when it returns. `indexes` is `None` if the active segment has no files. Blocks.
+    /// Finishes the future log after the last pass, while the caller holds the log: copies the
+    /// active segment's indexes, the snapshots and the leader epochs, and syncs. `indexes` is
+    /// `None` if the active segment has no files. Blocks.
     pub(super) fn complete(
         &mut self,
         source: &CopySource,
@@ -131,7 +132,7 @@ impl LogCopy {
         epochs: Option<&[u8]>,
         pace: &dyn Pace,
     ) -> Result<(), CopyError> {
-        // An empty segment that has a file keeps it: the file's name says where the log ends.
+        // An empty segment keeps its file, because the file name records the log end offset.
         if let Some(indexes) = indexes {
             let copy = self.copy_of(&source.view.segments.active)?;
             let unsynced = copy.complete_active(indexes, pace)?;
@@ -147,7 +148,7 @@ impl LogCopy {
         self.sync()
     }
 
-    /// Removes the directory and all it holds. Blocks.
+    /// Deletes the directory and its contents. Blocks.
     pub fn remove(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
         match files.remove_dir_all(directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -178,10 +179,10 @@ impl LogCopy {
             let copy = SegmentCopy::begin(files, base, self.target.clone())?;
             self.segments.insert(base, copy);
         }
-        Ok(self.segments.get_mut(&base).expect("just put there"))
+        Ok(self.segments.get_mut(&base).expect("just inserted"))
     }
 
-    /// Copies snapshots at or below `up_to` that are new, and removes those that the log has removed.
+    /// Copies new snapshots at or below `up_to`, and deletes those that the log has deleted.
     fn copy_snapshots(&mut self, source: &Path, up_to: Option<Offset>) -> Result<(), CopyError> {
         let listed = self.target.files.list(source).map_err(CopyError::of_source)?;
         let snapshot = |name: &String| {
@@ -196,7 +197,7 @@ impl LogCopy {
         let new = there.difference(&self.snapshots).copied();
         for base in new.filter(|base| up_to.is_none_or(|end| *base <= end)).collect::<Vec<_>>() {
             if let Some(file) = copy_snapshot(source, &self.target, base)? {
-                // At once: there is one for each segment, too many to keep open.
+                // Sync at once: there is one snapshot per segment, which is too many to keep open.
                 file.sync().map_err(CopyError::of_target)?;
                 self.snapshots.insert(base);
             }

@@ -1,27 +1,30 @@
-//! Moving a log into another log directory while it is written and read (KIP-113; Kafka's `ReplicaAlterLogDirsThread` and
-//! `LogManager.replaceCurrentWithFutureLog`).
+//! Moves a log to another log directory while it is being written and read (KIP-113; Kafka's
+//! `ReplicaAlterLogDirsThread` and `LogManager.replaceCurrentWithFutureLog`).
 //!
-//! Kafka appends the records to a second log. Here the files are copied as they are: records, indexes, producer snapshots,
-//! aborted transactions and epochs are equal because the bytes are, and what readers hold of the log stays valid.
+//! Kafka appends the records to the future log. Here the files are copied byte for byte, so
+//! records, indexes, producer snapshots and leader epochs are identical, and readers' views stay
+//! valid.
 //!
-//! 1. [`LogCopy::begin`] makes the directory, `topic-partition.<id>-future`, with `partition.metadata` in it.
-//! 2. [`LogCopy::catch_up`] copies what a view shows, again and again, while the log goes on. No lock is held. Retention and the
-//!    cleaner may take segments away meanwhile: the next pass takes them out of the copy.
-//! 3. [`Log::complete_copy`], with the log in one's hands, copies the rest and makes it durable.
-//! 4. The caller commits to it in the metadata, gives the directories their names, and tells the log with
-//!    [`Log::relocate`] and [`Log::moved`].
+//! 1. [`FutureLog::begin`] creates `topic-partition.<id>-future` with its `partition.metadata`.
+//! 2. [`FutureLog::catch_up`] repeatedly copies a view, without a lock, while appends continue. If
+//!    retention or the cleaner removes segments meanwhile, the next pass removes their copies.
+//! 3. [`Log::complete_future_log`] copies the rest and syncs it, while the caller holds the log.
+//! 4. The caller commits the move in the metadata, renames the directories, and calls
+//!    [`Log::relocate`] and [`Log::finish_move`].
 //!
-//! A file that is being copied ends with `.cleaned` until it is whole, so that a Kafka that finds an unfinished copy removes it
-//! and goes on from the last whole segment. After a restart, an unfinished copy starts from the first byte.
+//! `copy` implements the passes, `segment_copy` the files of one segment, and `switch` steps 3 and
+//! 4.
 //!
-//! What is copied from where:
+//! A `.log` file has the suffix `.cleaned` until it is complete, so that Kafka, on finding an
+//! unfinished future log, deletes it and resumes after the last complete segment. After a restart
+//! of Highwater, an unfinished copy starts over.
 //!
-//! | file | when |
+//! | file | copied |
 //! |---|---|
-//! | `.log` of a sealed segment, its indexes | once; again if the cleaner replaced it |
-//! | `.log` of the active segment | up to the end of the view, in each pass |
-//! | indexes of the active segment | in step 3, what is in memory included |
-//! | `.snapshot` | when it is there; those at the end in step 3 |
+//! | `.log` and indexes of a sealed segment | once; again if the cleaner replaced it |
+//! | `.log` of the active segment | in each pass, up to the end of the view |
+//! | indexes of the active segment | in step 3, including entries in memory |
+//! | `.snapshot` | in the next pass; those within the active segment in step 3 |
 //! | `leader-epoch-checkpoint` | in step 3, from memory |
 
 mod copy;
@@ -38,7 +41,7 @@ pub use super::write::append::PARTITION_METADATA;
 use super::write::log::Log;
 use crate::env::is_no_room;
 
-/// What a pass copies.
+/// The snapshot of a log that one pass copies.
 #[derive(Clone, Debug)]
 pub struct CopySource {
     view: Arc<LogView>,
@@ -46,46 +49,46 @@ pub struct CopySource {
 }
 
 impl Log {
-    /// The log as it is now, for [`LogCopy::catch_up`].
+    /// Takes a snapshot of the log for [`FutureLog::catch_up`].
     pub fn copy_source(&self) -> CopySource {
         CopySource { view: Arc::clone(&self.view), directory: Arc::clone(&self.directory) }
     }
 }
 
 impl CopySource {
-    /// First offset there is.
+    /// The log start offset of the snapshot.
     pub fn log_start(&self) -> crate::types::Offset {
         self.view.log_start
     }
 }
 
-/// Why a copy did not get on. The log is as before.
+/// Why copying failed. The source log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
-    /// The pace said so.
-    #[error("the copy was stopped")]
+    /// The throttler cancelled the copy.
+    #[error("copying to the future log was cancelled")]
     Stopped,
-    /// Files went away under it; the next pass begins with what is there by then.
+    /// Source files were deleted during the pass; the next pass uses a new view.
     #[error("segments were deleted while they were copied")]
     Changed,
-    /// The target has no room, or no further file may be opened.
-    #[error("the target disk is full, or no further file may be opened")]
+    /// Out of disk space in the target directory, or out of file descriptors.
+    #[error("the target disk is full, or file descriptors are exhausted")]
     NoRoom,
     /// The log cannot be read.
     #[error("reading the log failed: {0}")]
     Source(io::Error),
-    /// The copy cannot be written or synced: final for the target directory.
-    #[error("writing the copy failed: {0}")]
+    /// The future log cannot be written or synced. This is fatal for the target directory.
+    #[error("writing the future log failed: {0}")]
     Target(io::Error),
 }
 
 impl CopyError {
-    /// Of an operation on the copy.
+    /// Classifies an error of the future log.
     pub(crate) fn of_target(error: io::Error) -> Self {
         if is_no_room(&error) { Self::NoRoom } else { Self::Target(error) }
     }
 
-    /// Of a file of the log that must be there.
+    /// Classifies an error of a source file that must exist.
     pub(super) fn of_source(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::NotFound => Self::Changed,

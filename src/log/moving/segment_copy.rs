@@ -1,4 +1,4 @@
-//! The copy of one segment.
+//! Copies one segment into a future log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,25 +10,25 @@ use crate::log::compaction::Pace;
 use crate::log::segment::{FileKind, SegmentFiles, SegmentFilesRef, Suffix, file_name};
 use crate::types::{Offset, Timestamp};
 
-/// Copied at a time.
+/// The size of each read and write.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// One segment in the copy.
+/// One segment of a future log.
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
-    /// The segment that is copied, while it is active and when it is sealed.
+    /// The source files, which stay the same when the active segment is sealed.
     pub(super) of: SegmentFilesRef,
     base: Offset,
     target: Target,
     log: Option<Arc<dyn File>>,
     log_bytes: u64,
-    /// `.log` has its name.
+    /// The `.log` has been renamed to its final name.
     named: bool,
-    /// Sealed, and everything of it is copied.
+    /// The segment is sealed and completely copied.
     pub(super) whole: bool,
 }
 
-/// Where the copy is written.
+/// The directory of the future log.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) files: Arc<dyn FileSystem>,
@@ -40,12 +40,12 @@ impl Target {
         self.directory.join(format!("{}{}", file_name(base, kind), suffix.text()))
     }
 
-    /// Removes a file that may be there.
+    /// Deletes a file if it exists.
     pub(super) fn remove(&self, path: &Path) -> Result<(), CopyError> {
         self.files.remove_if_there(path).map_err(CopyError::of_target)
     }
 
-    /// Removes whatever there is of a segment but its producer snapshot.
+    /// Deletes all files of a segment except its producer snapshot.
     pub(super) fn remove_segment(&self, base: Offset) -> Result<(), CopyError> {
         self.remove(&self.path(base, FileKind::Log, Suffix::Cleaned))?;
         for kind in FileKind::OF_A_SEGMENT {
@@ -73,25 +73,25 @@ impl SegmentCopy {
         self.log_bytes
     }
 
-    /// The `.log` while it may still grow.
+    /// The target `.log`, while it may still grow.
     pub(super) fn open_log(&self) -> Option<&Arc<dyn File>> {
         self.log.as_ref()
     }
 
-    /// Copies the `.log` on to `end`; how many bytes that were. Blocks.
+    /// Copies the `.log` up to position `end`, and returns the bytes copied. Blocks.
     pub(super) fn copy_log(&mut self, end: u64, pace: &dyn Pace) -> Result<u64, CopyError> {
         if self.log_bytes >= end {
             return Ok(0);
         }
         let source = self.of.open_once(FileKind::Log).map_err(CopyError::of_source)?;
-        let target = self.log.as_ref().expect("open until the segment is whole");
+        let target = self.log.as_ref().expect("the file is open until the segment is complete");
         let from = self.log_bytes;
         copy_range(source.as_ref(), target.as_ref(), from..end, pace)?;
         self.log_bytes = end;
         Ok(end - from)
     }
 
-    /// A sealed segment: copies the rest of it, syncs it and gives it its name. Blocks.
+    /// Copies the rest of a sealed segment, syncs it and gives it its final name. Blocks.
     pub(super) fn complete(&mut self, len: u64, pace: &dyn Pace) -> Result<u64, CopyError> {
         let copied = self.copy_log(len, pace)?;
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
@@ -109,8 +109,8 @@ impl SegmentCopy {
         Ok(copied)
     }
 
-    /// The active segment, of which everything is copied but the indexes: these entries follow those that are on disk. The
-    /// files to be synced. Blocks.
+    /// Completes the active segment, whose `.log` has been copied, with its indexes. Returns the
+    /// files to sync. Blocks.
     pub(super) fn complete_active(
         &mut self,
         indexes: &[(FileKind, IndexTail)],
@@ -133,7 +133,8 @@ impl SegmentCopy {
         pace: &dyn Pace,
     ) -> Result<Option<Arc<dyn File>>, CopyError> {
         let is_empty = tail.on_disk == 0 && tail.entries.is_empty();
-        // One that was closed empty stays: a segment without its index is recovered at the next start, by Kafka too.
+        // An existing empty index is copied too: Highwater and Kafka both recover a segment without
+        // an index at startup.
         if is_empty && !self.has_source(kind)? {
             self.target.remove(&self.target.path(self.base, kind, Suffix::None))?;
             return Ok(None);
@@ -154,7 +155,7 @@ impl SegmentCopy {
         stat.map(|stat| stat.is_some()).map_err(CopyError::of_source)
     }
 
-    /// A file that may not be there.
+    /// Copies a whole file if it exists.
     fn copy_whole(
         &self,
         kind: FileKind,
@@ -180,14 +181,14 @@ impl SegmentCopy {
         self.target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::of_target)
     }
 
-    /// The `.log`, at exactly the length that was copied.
+    /// Truncates the target `.log` to the copied length.
     fn cut_log(&self) -> Result<Arc<dyn File>, CopyError> {
-        let log = self.log.as_ref().expect("open until the segment is whole");
+        let log = self.log.as_ref().expect("the file is open until the segment is complete");
         log.set_len(self.log_bytes).map_err(CopyError::of_target)?;
         Ok(Arc::clone(log))
     }
 
-    /// The time of the last change is the age of records without timestamps.
+    /// Retention uses the modification time for records without timestamps.
     fn keep_age(&self) -> Result<(), CopyError> {
         let stat = self.target.files.stat(&self.of.path(FileKind::Log));
         let modified = stat.map_err(CopyError::of_source)?.map(|stat| stat.modified);
@@ -208,16 +209,16 @@ impl SegmentCopy {
     }
 }
 
-/// An index as its appender holds it.
+/// An index of the active segment, partly on disk and partly in memory.
 #[derive(Debug, Default)]
 pub(in crate::log) struct IndexTail {
-    /// Bytes of the file that count.
+    /// The valid length of the file.
     pub(in crate::log) on_disk: u64,
-    /// What follows them.
+    /// The encoded entries that follow it.
     pub(in crate::log) entries: Vec<u8>,
 }
 
-/// Makes `range` of the target equal to that of the source.
+/// Copies `range` to the same position in the target.
 fn copy_range(
     source: &dyn File,
     target: &dyn File,
@@ -241,7 +242,7 @@ fn copy_range(
     Ok(())
 }
 
-/// The producer state beside a segment, as one small file.
+/// Copies a producer snapshot if it exists, and returns the unsynced file.
 pub(super) fn copy_snapshot(
     source: &Path,
     target: &Target,
@@ -258,7 +259,7 @@ pub(super) fn copy_snapshot(
     Ok(Some(file))
 }
 
-/// So that nobody outside must know how segments are compared.
+/// True if `copy` is the copy of the segment with these files.
 pub(super) fn is_of(copy: &SegmentCopy, files: &Arc<SegmentFiles>) -> bool {
     Arc::ptr_eq(&copy.of, files)
 }

@@ -1,4 +1,4 @@
-//! The end of a move, as the log sees it.
+//! Switches a log to its future log at the end of a move.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::log::segment::FileKind;
 use crate::log::write::log::Log;
 use crate::log::write::unsynced::Unsynced;
 
-/// Little is left, and nobody may append meanwhile.
+/// The last pass is not throttled: little is left to copy, and appends are blocked meanwhile.
 #[derive(Debug)]
 struct Unhurried;
 
@@ -23,7 +23,7 @@ impl Pace for Unhurried {
 }
 
 impl Log {
-    /// Copies what the copy still lacks and makes all of it durable: it is the log then, as long as nothing is appended.
+    /// Copies the rest and syncs the future log, which then equals the log until the next append.
     /// Writes nothing to the log itself, whose disk may be full. Blocks.
     pub fn complete_copy(&mut self, copy: &mut LogCopy) -> Result<(), CopyError> {
         if let Some(failure) = &self.failure {
@@ -49,8 +49,8 @@ impl Log {
         copy.complete(&source, indexes, epochs.as_deref(), &Unhurried)
     }
 
-    /// The files lie in `to` once `rename` has run: whoever opens one opens it there, and nobody opens one meanwhile. What is
-    /// open stays open. After an error of `rename` they lie where they did.
+    /// Runs `rename`, after which the log's files are in `to`. No file can be opened meanwhile, and
+    /// handles that readers hold stay valid. If `rename` fails, the location is unchanged.
     pub fn relocate(
         &mut self,
         to: &Arc<Path>,
@@ -65,8 +65,8 @@ impl Log {
         Ok(())
     }
 
-    /// `rename` gives the old directory, which the log has left, the name `gone`: what was deleted from the log and is still read
-    /// is found there.
+    /// Runs `rename`, which renames the log's old directory to `old_directory`. Readers of segments
+    /// that await deletion find them there.
     pub fn leave(
         &mut self,
         gone: &Arc<Path>,
@@ -79,11 +79,11 @@ impl Log {
         Ok(())
     }
 
-    /// The log is the completed copy now: everything in it is on disk.
+    /// Resets the sync state after the switch, since everything in the future log is durable.
     pub fn moved(&mut self) {
         self.active.moved();
         self.unsynced = Unsynced::default();
-        // They went with the old directory.
+        // These files are deleted with the old directory.
         self.waiting.clear();
         self.recovery_point = self.log_end;
         self.settled = self.active_base();

@@ -1,8 +1,10 @@
-//! May a batch of a producer, or the marker of its transaction, be appended (Kafka's `ProducerAppendInfo` and the checks of
-//! `UnifiedLog.analyzeAndValidateProducerState`)? Nothing here changes anything.
+//! Validates a producer's batch or transaction marker against the producer state before an append
+//! (Kafka's `ProducerAppendInfo` and `UnifiedLog.analyzeAndValidateProducerState`). Nothing here
+//! modifies the state.
 //!
-//! Client: duplicate · epoch · the transaction of a transactional batch is open or just joined · sequence · nothing outside an
-//! open transaction. Marker: epoch of the producer · epoch of the coordinator.
+//! A client batch is checked, in order, for being a duplicate, its producer epoch, its transaction
+//! being open or verified, its sequence number, and not being a non-transactional write within an
+//! open transaction. A marker is checked for its producer epoch, then its coordinator epoch.
 
 use super::verification::Join;
 use super::{Producer, Producers, RecentBatch};
@@ -12,23 +14,22 @@ use crate::log::error::AppendError;
 use crate::log::validation::{Admission, CheckedBatch, Origin};
 use crate::types::{Offset, ProducerEpoch, TransactionVersion};
 
-/// Kafka's −1: no sequence known.
+/// Kafka's `RecordBatch.NO_SEQUENCE`.
 const NO_SEQUENCE: i32 = -1;
 
-/// No epoch comes after it, so that the end of a transaction cannot raise it either.
+/// The highest producer epoch, which the end of a transaction cannot bump.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
-/// What a batch is.
+/// The result of a successful check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Verdict {
-    /// To be appended.
     New,
-    /// Here already.
+    /// A retry of this batch, which is already in the log.
     Duplicate(RecentBatch),
 }
 
 impl Producers {
-    /// May this batch, which has a producer, be appended at `at`?
+    /// Checks whether `batch`, which has a producer id, may be appended at offset `at`.
     pub(in crate::log) fn check(
         &self,
         batch: &CheckedBatch<'_>,
@@ -57,7 +58,8 @@ impl Producers {
         if let Some(duplicate) = known.find_duplicate(header) {
             return Ok(Verdict::Duplicate(duplicate));
         }
-        // First: a producer that was fenced can recover from this, not from what comes below.
+        // The epoch is checked first: a fenced producer can recover from this error, but not from
+        // the ones below.
         known.check_epoch(header, at)?;
         if header.is_transactional() {
             self.check_admission(header, &known, admission, at)?;
@@ -70,7 +72,7 @@ impl Producers {
         Ok(Verdict::New)
     }
 
-    /// Is a transactional batch known to be part of a transaction that will be ended?
+    /// Checks that a transactional batch belongs to a transaction that the coordinator will end.
     fn check_admission(
         &self,
         header: &BatchHeader,
@@ -140,8 +142,9 @@ impl Producer {
         Err(self.stale_epoch(header, "smaller than", at))
     }
 
-    /// In version 1 markers have the epoch of the records. In version 2 they have a higher one, so that one that comes late
-    /// cannot end the next transaction; written again, because nobody knows whether it was, it finds no transaction open.
+    /// In transaction version 1 a marker has the epoch of the records. In version 2 it has a higher
+    /// one, so that a delayed marker cannot end the next transaction. A retried version 2 marker
+    /// has the current epoch, and is accepted only if no transaction is open.
     fn check_marker_epoch(
         &self,
         header: &BatchHeader,
@@ -181,7 +184,7 @@ impl Producer {
                 header.producer_id, header.producer_epoch, self.epoch
             )));
         }
-        // Behind a marker that raised the epoch the sequence begins anew.
+        // After a marker has bumped the epoch, the sequence restarts at 0.
         let last = self.recent.last().map_or(NO_SEQUENCE, |batch| batch.last_sequence);
         if first == last.wrapping_add(1) & i32::MAX {
             return Ok(());
@@ -193,7 +196,8 @@ impl Producer {
         )))
     }
 
-    /// Nothing is left of it in the log but the frame of a marker: it may have written anything.
+    /// True if only a compacted, empty marker of this producer remains, so any sequence is
+    /// possible.
     fn is_forgotten(&self) -> bool {
         self.recent.is_empty() && self.coordinator_epoch < 0
     }
@@ -210,7 +214,8 @@ impl Producer {
 }
 
 impl Join {
-    /// In version 2 a producer of which nothing is known begins with 0: every transaction does.
+    /// In transaction version 2 every transaction starts at sequence 0, so a producer without state
+    /// must too.
     fn check_sequence(
         &self,
         header: &BatchHeader,

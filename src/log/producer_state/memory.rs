@@ -1,15 +1,15 @@
-//! The memory of producer state, shared by all logs of a broker: `Pool::ProducerState`.
+//! The memory limit for producer state, shared by all logs of a broker (`Pool::ProducerState`).
 //!
-//! | pool in use | what happens |
+//! | pool in use | effect |
 //! |---|---|
-//! | above 3/4 | the longest-idle producers of all partitions are forgotten, down to 5/8 |
-//! | above 7/8 | a producer that is new to a partition is refused with a retriable error |
-//! | full | so is one whose entry would grow |
+//! | above 3/4 | the longest-idle producers of all partitions are evicted, down to 5/8 |
+//! | above 7/8 | a producer that is new to a partition is rejected with a retriable error |
+//! | full | so is a producer whose entry would grow |
 //!
 //! A producer with an open transaction, or one that wrote within [`PROTECTED_SECONDS`], is never
-//! forgotten for another: a resent batch of it would be appended twice. A forgotten producer is
-//! treated as after `producer.id.expiration.ms`. Logs change the counters under their own locks;
-//! the broker runs the eviction, since only it can reach all logs.
+//! evicted, because a retried batch would be appended twice. An evicted producer is treated as if
+//! `producer.id.expiration.ms` had passed. Logs update the counters under their own locks; the
+//! broker runs the eviction, since only it can reach all logs.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -26,22 +26,22 @@ use crate::log::validation::{CheckedBatch, Origin};
 use crate::observe::{Counter, LogInterval};
 use crate::types::Timestamp;
 
-/// Twice the default `request.timeout.ms`, so that a retry finds its producer; half the default
-/// `delivery.timeout.ms`, so that a refused producer gets in before it gives up.
+/// Twice the default `request.timeout.ms`, so that a retry finds its producer state; half the
+/// default `delivery.timeout.ms`, so that a rejected producer is admitted before it gives up.
 const PROTECTED_SECONDS: Seconds = 60;
-/// After a refusal, batches that were in flight behind the refused one arrive within this time.
+/// Batches that were in flight after a rejected one arrive within this time.
 const IN_FLIGHT_SECONDS: Seconds = 5;
-/// While a log is opened, its table is trimmed after it has grown by a quarter and by this much.
+/// During recovery, a table is trimmed once it has grown by a quarter and by at least this much.
 const TRIM_STEP_BYTES: usize = 16 << 10;
 
-/// See the module.
+/// The pool for producer state, with its eviction trigger and metrics.
 pub(crate) struct ProducerMemory {
     pool: Arc<ByteBudget>,
     schedule_eviction: OnceLock<AssertUnwindSafe<Box<dyn Fn() + Send + Sync>>>,
     is_eviction_scheduled: AtomicBool,
-    /// Producers forgotten before their expiry, once for each partition.
+    /// Producers evicted before they expired, counted once per partition.
     pub(crate) evicted: Counter,
-    /// Batches refused because the pool was full.
+    /// Batches rejected because the pool was full.
     pub(crate) refused: Counter,
     eviction_warning: LogInterval<60>,
     refusal_warning: LogInterval<60>,
@@ -67,13 +67,13 @@ impl ProducerMemory {
         })
     }
 
-    /// `schedule` is called, under a log's lock, when an eviction becomes due; not again before
-    /// [`ProducerMemory::finish_eviction`] has returned false.
+    /// Registers `schedule`, which is called under a log's lock when an eviction becomes due. It is
+    /// not called again until [`ProducerMemory::finish_eviction`] has returned false.
     pub(crate) fn on_pressure(&self, schedule: impl Fn() + Send + Sync + 'static) {
         self.schedule_eviction.get_or_init(|| AssertUnwindSafe(Box::new(schedule)));
     }
 
-    /// A census for an eviction that brings the pool down to five eighths.
+    /// Starts the census for an eviction that brings the pool down to five eighths.
     pub(crate) fn begin_eviction(&self, now: Timestamp) -> IdleCensus {
         let wanted_bytes = match self.is_above_eighths(6) {
             true => self.pool.used_bytes().saturating_sub(self.pool.limit_bytes() / 8 * 5),
@@ -82,7 +82,7 @@ impl ProducerMemory {
         IdleCensus::new(seconds(now), PROTECTED_SECONDS, wanted_bytes)
     }
 
-    /// True if the pool is still too full, and the caller is to evict again later.
+    /// Returns true if the pool is still too full and the caller must evict again later.
     pub(crate) fn finish_eviction(&self, eviction: &Eviction) -> bool {
         self.count_evicted(eviction);
         self.is_eviction_scheduled.store(false, Ordering::SeqCst);
@@ -96,7 +96,7 @@ impl ProducerMemory {
                 producers = eviction.evicted,
                 idle_seconds_min = eviction.idle_class_min,
                 limit_bytes = self.pool.limit_bytes(),
-                "producer state is near its memory limit: forgetting idle producers before producer.id.expiration.ms; \
+                "producer state is near its memory limit: evicting idle producers before producer.id.expiration.ms; \
                  reuse producers or raise highwater.memory.bytes"
             );
         }
@@ -132,7 +132,7 @@ pub(super) fn seconds(time: Timestamp) -> Seconds {
     Seconds::try_from(time.get().max(0) / 1000).unwrap_or(Seconds::MAX)
 }
 
-/// How much memory the producers hold that may be forgotten, by how long they have been idle.
+/// A histogram of the memory of evictable producers by idle time.
 #[derive(Debug)]
 pub(crate) struct IdleCensus {
     eviction: Eviction,
@@ -140,12 +140,12 @@ pub(crate) struct IdleCensus {
     bytes_by_idle_class: BTreeMap<Seconds, usize>,
 }
 
-/// Which producers are forgotten.
+/// The selection of producers to evict.
 #[derive(Debug)]
 pub(crate) struct Eviction {
     now: Seconds,
     protected_seconds: Seconds,
-    /// All of a higher class go, and of this one `class_bytes_left`.
+    /// All producers of a higher idle class are evicted, and `class_bytes_left` bytes of this one.
     idle_class_min: Seconds,
     class_bytes_left: usize,
     evicted: u64,
@@ -167,7 +167,8 @@ impl IdleCensus {
         }
     }
 
-    /// The longest-idle producers that together free what is wanted, or all that may go.
+    /// Selects the longest-idle producers that together free the wanted bytes, or else all
+    /// evictable ones.
     pub(crate) fn choose(self) -> Eviction {
         let Self { mut eviction, mut wanted_bytes, bytes_by_idle_class } = self;
         for (class, bytes) in bytes_by_idle_class.into_iter().rev() {
@@ -181,12 +182,13 @@ impl IdleCensus {
 }
 
 impl Eviction {
-    /// Its idle time rounded down to eight significant bits; `None` if it must stay. A time in the
-    /// future counts as idle time, or a wrong clock would make producers immortal.
+    /// Returns the entry's idle time rounded down to eight significant bits, or `None` if it must
+    /// not be evicted. A time in the future counts as idle time; otherwise a wrong clock would
+    /// prevent eviction forever.
     fn idle_class(&self, entry: &Entry) -> Option<Seconds> {
         let idle = self.now.abs_diff(entry.active_at);
         let dropped_bits = (Seconds::BITS - idle.leading_zeros()).saturating_sub(8);
-        // Markers cannot be refused, so what they alone leave behind is not protected.
+        // Markers cannot be rejected, so an entry that only markers created is not protected.
         let is_protected = idle < self.protected_seconds && !entry.has_no_batch();
         let may_go = !is_protected && !entry.has_open_transaction();
         may_go.then_some(idle >> dropped_bits << dropped_bits)
@@ -206,7 +208,7 @@ impl Eviction {
 }
 
 impl Producers {
-    /// Empty, for a log that is being opened at `now`.
+    /// Creates an empty state for a log that is being opened at `now`.
     pub(in crate::log) fn loading(memory: &Arc<ProducerMemory>, now: Timestamp) -> Self {
         Self {
             memory: Some((Arc::clone(memory), memory.pool.empty_permit())),
@@ -239,7 +241,8 @@ impl Producers {
         }
     }
 
-    /// Is there memory for what a client's batch adds? An error is of kind `OutOfMemory`.
+    /// Checks that there is memory for the state that a client's batch adds. The error kind is
+    /// `OutOfMemory`.
     fn admit(&mut self, header: &BatchHeader, now: Timestamp) -> io::Result<()> {
         let Some((memory, _)) = &self.memory else { return Ok(()) };
         if self.refused_at.is_none() && !memory.is_above_eighths(7) {
@@ -251,8 +254,8 @@ impl Producers {
             Some(known) if known.is_full_size() || !memory.is_above_eighths(8) => return Ok(()),
             Some(_) => {}
             None if memory.is_above_eighths(7) => self.refused_at = Some(now),
-            // An unknown producer may begin with any sequence, so this batch could overtake a
-            // refused one, whose retry would then be out of order for good.
+            // An unknown producer may start at any sequence, so this batch could overtake a
+            // rejected one, whose retry would then be permanently out of order.
             None if self.refused_at.is_some() && header.base_sequence != 0 => {}
             None => return Ok(()),
         }
@@ -260,7 +263,7 @@ impl Producers {
         Err(memory.refuse(now))
     }
 
-    /// Brings the pool up to date with the table.
+    /// Resizes the permit to the table's current size.
     pub(super) fn account(&mut self) {
         let bytes = self.table.bytes();
         let Some((memory, permit)) = &mut self.memory else { return };
@@ -278,9 +281,9 @@ impl Producers {
         }
     }
 
-    /// A snapshot or the log may name more producers than fit: those forgotten before a crash, or
-    /// all that a larger budget allowed. Nobody can be refused then, so the oldest of this log go;
-    /// at one and a half times the limit also those that are not idle.
+    /// A snapshot or the log may contain more producers than fit: those evicted before a crash, or
+    /// all that a larger budget allowed. Recovery cannot reject any, so it evicts the oldest of
+    /// this log; above one and a half times the limit, also those that are not idle.
     fn trim_while_loading(&mut self, memory: &ProducerMemory, opened_at: Seconds) {
         let protected_seconds = if memory.is_above_eighths(12) { 0 } else { PROTECTED_SECONDS };
         let excess = memory.pool.used_bytes().saturating_sub(memory.pool.limit_bytes() / 4 * 3);

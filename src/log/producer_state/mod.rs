@@ -1,7 +1,15 @@
-//! What a partition remembers of idempotent and transactional producers (Kafka's `ProducerStateManager`).
+//! The producer state of one partition: sequence numbers, epochs and open transactions of
+//! idempotent and transactional producers (Kafka's `ProducerStateManager`).
 //!
-//! Owned by the log's appender. Every change is made by [`Producers::apply`], in live traffic as in recovery; the checks of
-//! a batch come before it, in [`Producers::check`](self::checks), and change nothing.
+//! Owned by the log's appender. [`ProducerState::check`] validates a batch, and
+//! [`ProducerState::apply`] applies it, in live traffic and in recovery alike. Producer state is
+//! rebuilt at startup in `log::recovery::rebuild_producer_state`.
+//!
+//! - `checks`: duplicate, epoch, sequence and transaction checks.
+//! - `verification`: transaction verification (KIP-890).
+//! - `unreplicated`: completed transactions whose markers are above the high watermark.
+//! - `snapshots`: reading and writing `.snapshot` files.
+//! - `table`, `memory`: compact storage, and eviction under the memory limit.
 
 pub(super) mod checks;
 pub(super) mod memory;
@@ -29,10 +37,10 @@ use crate::types::{
 
 pub(crate) use self::memory::ProducerMemory;
 
-/// How many batches back a resent one is still recognised.
+/// The number of batches per producer for which a retry is recognized as a duplicate.
 pub(super) const RECENT_BATCHES_MAX: usize = 5;
 
-/// One batch as far as it takes to recognise it.
+/// The fields that identify a duplicate of a batch (Kafka's `BatchMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecentBatch {
     pub(super) last_sequence: i32,
@@ -43,11 +51,10 @@ pub(super) struct RecentBatch {
 
 impl RecentBatch {
     pub(super) fn first_sequence(&self) -> i32 {
-        // Sequences live in 0..=2³¹−1 and wrap there.
+        // Sequence numbers wrap from 2³¹−1 to 0.
         self.last_sequence.wrapping_sub(self.offset_delta) & i32::MAX
     }
 
-    /// Offset of its first record.
     pub(super) fn base_offset(&self) -> Offset {
         self.last_offset.plus(-i64::from(self.offset_delta))
     }
@@ -57,7 +64,7 @@ impl RecentBatch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Producer {
     pub(super) epoch: ProducerEpoch,
-    /// −1 before the first marker.
+    /// −1 until the first marker.
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: Timestamp,
     /// First offset of its open transaction.
@@ -66,38 +73,38 @@ pub(super) struct Producer {
     pub(super) recent: SmallVec<[RecentBatch; RECENT_BATCHES_MAX]>,
 }
 
-/// A transaction that a marker has just ended.
+/// A transaction that a marker has completed (Kafka's `CompletedTxn`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EndedTransaction {
-    /// As the transaction index would have it.
+    /// Its offsets, in the form of a transaction index entry.
     pub(super) entry: AbortedEntry,
     pub(super) outcome: Outcome,
 }
 
 impl EndedTransaction {
-    /// What belongs into the transaction index.
+    /// Returns the transaction index entry if the transaction was aborted.
     pub(super) fn aborted(&self) -> Option<AbortedEntry> {
         (self.outcome == Outcome::Abort).then_some(self.entry)
     }
 }
 
-/// All producers of a partition.
+/// The state of all producers of a partition.
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     table: Table,
     /// Open transactions by first offset.
     open: BTreeMap<Offset, ProducerId>,
-    /// Producers that are about to open one.
+    /// Transaction verifications in progress.
     joins: Joins,
-    /// The pool, and the table's share of it; `None` if it counts nowhere.
+    /// The pool and the table's permit in it; `None` if the memory is not accounted.
     memory: Option<(Arc<ProducerMemory>, BytePermit)>,
     activity: Activity,
-    /// When a new producer was last refused, for a few seconds.
+    /// When a new producer was last rejected; kept for a few seconds.
     refused_at: Option<Seconds>,
 }
 
-/// What tells when a producer was last active. Timestamps of batches are the client's choice, so
-/// they count only where there is nothing else.
+/// The source of a producer's last activity time. Clients choose batch timestamps, so these are
+/// used only during recovery, where nothing else is available.
 #[derive(Clone, Copy, Debug)]
 enum Activity {
     /// The log is being opened. The table had `trimmed_bytes` after it was last trimmed.
@@ -117,7 +124,7 @@ impl Default for Activity {
 }
 
 impl Producers {
-    /// Puts a producer from a snapshot in.
+    /// Inserts a producer from a snapshot.
     pub(super) fn restore(&mut self, id: ProducerId, producer: Producer) {
         if let Some(start) = producer.transaction_start {
             self.open.insert(start, id);
@@ -125,12 +132,11 @@ impl Producers {
         self.update(id, producer.last_timestamp, |known| *known = producer);
     }
 
-    /// All of them, in the order of their ids.
+    /// Iterates over all producers in id order.
     pub(super) fn sorted(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, Producer>)> {
         self.table.iter().map(|entry| (entry.id, entry.producer()))
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.table.len()
     }
@@ -139,12 +145,12 @@ impl Producers {
         self.table.get(id).map(Entry::producer)
     }
 
-    /// Where one stands: one that nothing is known of is before its first epoch.
+    /// Returns the state of a producer; an unknown one has no epoch.
     pub(super) fn standing(&self, id: ProducerId) -> Cow<'_, Producer> {
         self.get(id).unwrap_or_else(|| Cow::Owned(Producer::unknown()))
     }
 
-    /// Changes a producer for a batch with this timestamp.
+    /// Applies `change` to a producer, for a batch with this timestamp.
     fn update<T>(
         &mut self,
         id: ProducerId,
@@ -160,13 +166,13 @@ impl Producers {
         result
     }
 
-    /// Producers that are about to open a transaction.
     pub(super) fn joins(&self) -> &Joins {
         &self.joins
     }
 
-    /// A producer wants to write to the partition in a transaction, beginning with this sequence number: what it needs to be
-    /// let in once the coordinator has agreed; `None` if its transaction is open here.
+    /// Starts transaction verification for a producer whose first batch has this sequence number.
+    /// Returns the guard that the append must present once the coordinator has confirmed, or `None`
+    /// if the transaction is already open in this partition.
     pub(super) fn begin_join(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -184,12 +190,12 @@ impl Producers {
         Ok(Some(self.joins.begin(producer, sequence, version, now)))
     }
 
-    /// The coordinator does not let the producer in that was given this guard.
+    /// Cancels the verification with this guard after the coordinator has rejected it.
     pub(super) fn give_up_join(&mut self, id: ProducerId, guard: JoinGuard) {
         self.joins.give_up(id, guard);
     }
 
-    /// Has a transaction ended here, as far as producers are remembered?
+    /// True if any known producer has written a transaction marker.
     pub(super) fn have_seen_markers(&self) -> bool {
         self.sorted().any(|(_, producer)| producer.coordinator_epoch >= 0)
     }
@@ -199,14 +205,14 @@ impl Producers {
         self.open.keys().next().copied()
     }
 
-    /// When the producer of the oldest open transaction has last written.
+    /// The time of the last write by the producer of the oldest open transaction.
     pub(super) fn oldest_open_written(&self) -> Option<Timestamp> {
         let (_, id) = self.open.first_key_value()?;
         Some(self.get(*id)?.last_timestamp)
     }
 
-    /// Takes in a batch that is in the log; its offsets are final. `marker` is what a control batch of a transaction says.
-    /// Returns the transaction that it ends.
+    /// Applies a batch that is in the log, with its final offsets. `marker` is the content of a
+    /// transaction marker. Returns the transaction that the batch completes, if any.
     pub(super) fn apply(
         &mut self,
         header: &BatchHeader,
@@ -216,7 +222,8 @@ impl Producers {
             return None;
         }
         if header.is_transactional() {
-            // Data opens the transaction, a marker ends it: who still wants in must ask again.
+            // Data opens the transaction and a marker ends it; either invalidates a pending
+            // verification.
             self.joins.end(header.producer_id);
         }
         if header.is_control() {
@@ -240,8 +247,9 @@ impl Producers {
         None
     }
 
-    /// Compaction has taken the record out of a marker, whose transaction has no data left. The batch stays for its producer
-    /// epoch, which Kafka forgets when it recovers such a log, and so fences nobody.
+    /// Applies a marker whose record was removed by compaction because its transaction has no data
+    /// left. The batch is retained for its producer epoch. Kafka loses that epoch when it recovers
+    /// such a log, and then no longer fences older ones.
     fn apply_emptied_marker(&mut self, header: &BatchHeader) -> Option<EndedTransaction> {
         self.end_transaction(header, None);
         None
@@ -269,7 +277,8 @@ impl Producers {
         }
     }
 
-    /// The transaction that a marker ends, or would end; `None` if it is not open. The offsets of the header are final.
+    /// Returns the transaction that a marker would complete, or `None` if none is open. The offsets
+    /// in `header` must be final.
     pub(super) fn ended_by(
         &self,
         header: &BatchHeader,
@@ -287,7 +296,7 @@ impl Producers {
         Some(EndedTransaction { entry, outcome: marker.outcome })
     }
 
-    /// Forgets producers that have been idle for `expiration_ms` and have no transaction open.
+    /// Removes producers that have been idle for `expiration_ms` and have no open transaction.
     pub(super) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.table.retain(|entry| !entry.producer().is_expired(now, expiration_ms));
         self.account();
@@ -306,7 +315,7 @@ impl Producer {
         }
     }
 
-    /// True if its transaction of this epoch is open here.
+    /// True if the producer has an open transaction in this epoch.
     pub(super) fn is_in_transaction(&self, epoch: ProducerEpoch) -> bool {
         self.transaction_start.is_some() && self.epoch == epoch
     }
@@ -316,7 +325,7 @@ impl Producer {
         self.transaction_start.is_none() && idle_ms >= expiration_ms
     }
 
-    /// The batches of an older epoch say nothing about the sequences of this one.
+    /// Switches to `epoch`. Batches of another epoch say nothing about its sequence numbers.
     fn enter_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;

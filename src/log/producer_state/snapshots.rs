@@ -1,6 +1,7 @@
-//! Producer state beside the segments: `.snapshot` files (the byte format is in `format::producer_snapshot`).
+//! Reads and writes producer state as `.snapshot` files; `format::producer_snapshot` has the byte
+//! format.
 //!
-//! They are written and read in pieces, so that a million producers need no second copy in memory.
+//! Both directions stream in chunks, so that a million producers need no second copy in memory.
 
 use std::io;
 
@@ -18,9 +19,10 @@ const PIECE_BYTES: usize = 1024 * ENTRY_LEN;
 /// Which batches of each producer a snapshot holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Batches {
-    /// As in Kafka's snapshots.
+    /// Only the newest, as in Kafka's snapshots.
     Newest,
-    /// As in interim snapshots: in front of a producer's entry, one for each of its older batches.
+    /// All recent ones, for interim snapshots: an entry for each older batch precedes the
+    /// producer's entry.
     AllRecent,
 }
 
@@ -33,7 +35,7 @@ impl Batches {
     }
 }
 
-/// Writes a snapshot into an empty file. The header goes last, with the first piece.
+/// Writes a snapshot into an empty file. The header is written last, with the first chunk.
 pub(in crate::log) fn write(
     file: &dyn File,
     producers: &Producers,
@@ -86,7 +88,8 @@ fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) ->
     }
 }
 
-/// Hands each entry of a snapshot to `each`. Whether they are right shows only at the end.
+/// Calls `each` for every entry. The checksum is verified only at the end, so the caller must
+/// discard the entries if the inner result is an error.
 fn read_entries(
     file: &dyn File,
     mut each: impl FnMut(ProducerEntry),
@@ -111,7 +114,7 @@ fn read_entries(
     }
 }
 
-/// Adds the producers of a snapshot that have not expired.
+/// Restores the unexpired producers of a snapshot into `producers`.
 pub(in crate::log) fn read_producers(
     file: &dyn File,
     producers: &mut Producers,
@@ -145,7 +148,7 @@ pub(in crate::log) fn read_producers(
     Ok(verdict)
 }
 
-/// The transactions that are open in a snapshot; `None` if it is damaged.
+/// Returns the transactions that are open in a snapshot, or `None` if it is corrupt.
 pub(in crate::log) fn open_transactions(file: &dyn File) -> io::Result<Option<OpenTransactions>> {
     let mut open = OpenTransactions::default();
     let verdict = read_entries(file, |entry| {
@@ -156,7 +159,7 @@ pub(in crate::log) fn open_transactions(file: &dyn File) -> io::Result<Option<Op
     Ok(verdict.ok().map(|()| open))
 }
 
-/// Only a marker was seen of a producer without an offset.
+/// An entry without an offset belongs to a producer that has written only a marker.
 fn to_batch(entry: &ProducerEntry) -> Option<RecentBatch> {
     (entry.last_offset >= Offset::ZERO).then_some(RecentBatch {
         last_sequence: entry.last_sequence,

@@ -1,8 +1,8 @@
 //! The producers of one partition, ordered by id and stored compactly.
 //!
-//! Most producers in a large table have written one batch and gone: they take 56 bytes. Entries lie
-//! in sorted chunks rather than a hash table, which would hold three times its contents while it
-//! grows, and snapshots need them in order anyway.
+//! Most producers in a large table have written a single batch, and take 56 bytes. Entries are kept
+//! in sorted chunks: a hash table would need three times its contents while it grows, and snapshots
+//! need the entries in order anyway.
 
 use std::borrow::Cow;
 
@@ -11,11 +11,11 @@ use smallvec::SmallVec;
 use super::{Producer, RecentBatch};
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
-/// Most entries in a chunk, and so most that an insertion moves.
+/// Maximum entries in a chunk, which bounds what an insertion moves.
 const CHUNK_ENTRIES_MAX: usize = 128;
 /// A chunk grows by at most this many entries at a time.
 const CHUNK_STEP_ENTRIES: usize = 16;
-/// What the allocator adds to each allocation.
+/// The allocator's overhead per allocation.
 const ALLOCATION_BYTES: usize = 16;
 const CHUNK_BYTES: usize = 2 * size_of::<Vec<Entry>>() + ALLOCATION_BYTES;
 const BOXED_BYTES: usize = size_of::<Producer>() + ALLOCATION_BYTES;
@@ -23,20 +23,19 @@ const BOXED_BYTES: usize = size_of::<Producer>() + ALLOCATION_BYTES;
 /// Seconds since the Unix epoch, by the broker's clock.
 pub(super) type Seconds = u32;
 
-/// See the module.
+/// A sorted map from producer id to producer state.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    /// None is empty.
+    /// No chunk is empty.
     chunks: Vec<Vec<Entry>>,
     len: usize,
     bytes: usize,
 }
 
-/// One producer.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) id: ProducerId,
-    /// When it last wrote.
+    /// The time of the producer's last write.
     pub(super) active_at: Seconds,
     state: State,
 }
@@ -73,12 +72,12 @@ impl Table {
         at.ok().map(|at| &self.chunks[chunk][at])
     }
 
-    /// In the order of their ids.
+    /// Iterates in producer id order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.chunks.iter().flatten()
     }
 
-    /// Changes a producer, which is added as an unknown one if it is not there.
+    /// Applies `change` to a producer, inserting an empty entry first if it is unknown.
     pub(super) fn update<T>(
         &mut self,
         id: ProducerId,
@@ -126,21 +125,21 @@ impl Table {
             + self.iter().map(|entry| entry.state.boxed_bytes()).sum::<usize>();
     }
 
-    /// The chunk where `id` is or belongs, and its place there.
+    /// Returns the chunk for `id` and the result of a binary search in it.
     fn position(&self, id: ProducerId) -> (usize, Result<usize, usize>) {
         let chunk = self.chunks.partition_point(|chunk| chunk[0].id <= id).saturating_sub(1);
         let entries = self.chunks.get(chunk).map_or(&[][..], Vec::as_slice);
         (chunk, entries.binary_search_by_key(&id, |entry| entry.id))
     }
 
-    /// Returns where the entry has ended up.
+    /// Inserts an entry, splitting a full chunk; returns its final chunk and index.
     fn insert(&mut self, mut chunk: usize, mut at: usize, entry: Entry) -> (usize, usize) {
         if self.chunks.is_empty() {
             self.chunks.reserve_exact(1);
             self.chunks.push(Vec::new());
             self.bytes += CHUNK_BYTES;
         } else if self.chunks[chunk].len() == CHUNK_ENTRIES_MAX {
-            // Ids mostly rise, and then full chunks stay full.
+            // Ids mostly increase; splitting at the end then leaves full chunks full.
             let is_last = chunk + 1 == self.chunks.len() && at == CHUNK_ENTRIES_MAX;
             let split_at = if is_last { at } else { CHUNK_ENTRIES_MAX / 2 };
             self.split(chunk, split_at);
@@ -178,7 +177,7 @@ impl Entry {
         self.state.expand()
     }
 
-    /// True if further batches take no further memory.
+    /// True if further batches need no additional memory.
     pub(super) fn is_full_size(&self) -> bool {
         matches!(self.state, State::Boxed(_))
     }
@@ -187,12 +186,12 @@ impl Entry {
         matches!(&self.state, State::Boxed(producer) if producer.transaction_start.is_some())
     }
 
-    /// True if only a marker is known of its epoch, so that no retry depends on it.
+    /// True if only a marker is known for the current epoch, so no retry depends on the entry.
     pub(super) fn has_no_batch(&self) -> bool {
         matches!(&self.state, State::Compact { last_offset, .. } if last_offset.get() < 0)
     }
 
-    /// About what forgetting it frees.
+    /// Approximate bytes that evicting the entry frees.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + self.state.boxed_bytes()
     }

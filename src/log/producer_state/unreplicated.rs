@@ -1,15 +1,17 @@
-//! Transactions that have ended, but whose marker consumers do not see yet (Kafka's `ProducerStateManager.unreplicatedTxns`).
+//! Completed transactions whose markers are not yet below the high watermark (Kafka's
+//! `ProducerStateManager.unreplicatedTxns`).
 //!
-//! Where the high watermark follows the disk it may lie between the records of a transaction and its marker. Until the marker is
-//! visible as well the last stable offset stays before the records.
+//! When the high watermark follows fsync, it can be between a transaction's records and its marker.
+//! The last stable offset must stay before those records until the marker is visible too.
 //!
-//! Owned by the log's appender. Only in memory: a log that was just opened shows everything.
+//! Owned by the log's appender. Not persisted: everything in a newly opened log is visible.
 
 use std::collections::VecDeque;
 
 use crate::types::Offset;
 
-/// In the order of their markers, and of those only the ones that can hold anything back: their first offsets rise as well.
+/// Ordered by marker offset. Only transactions that can hold back the last stable offset are kept,
+/// so the first offsets increase as well.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Unseen(VecDeque<Ended>);
 
@@ -20,14 +22,15 @@ struct Ended {
 }
 
 impl Unseen {
-    /// A transaction that began at `first` has ended with the marker at `marker`, behind all others.
+    /// Adds a transaction that began at `first_offset` and whose marker is after all others.
     pub(in crate::log) fn push(&mut self, first: Offset, marker: Offset) {
-        // The new one holds back more, and for longer.
+        // The new transaction holds the last stable offset lower, and for longer.
         while self.0.pop_back_if(|older| older.first >= first).is_some() {}
         self.0.push_back(Ended { first, marker });
     }
 
-    /// First offset of those whose marker is not below `visible_end`; the others are forgotten.
+    /// Drops the transactions whose markers are below `high_watermark`, and returns the lowest
+    /// first offset of the rest.
     pub(in crate::log) fn first(&mut self, visible_end: Offset) -> Option<Offset> {
         while self.0.pop_front_if(|oldest| oldest.marker < visible_end).is_some() {}
         self.0.front().map(|oldest| oldest.first)
@@ -62,7 +65,7 @@ mod tests {
     #[test]
     fn a_long_one_holds_back_what_ended_within_it() {
         let mut nested = unseen(&[(2, 4), (5, 7), (0, 8)]);
-        assert_eq!(nested.0.len(), 1, "the others hold back nothing more");
+        assert_eq!(nested.0.len(), 1, "the nested transactions are redundant");
         assert_eq!(firsts(&mut nested, &[5, 8, 9]), [Some(0), Some(0), None]);
     }
 }

@@ -1,33 +1,36 @@
-//! Producers on their way into a transaction (Kafka's `VerificationStateEntry` and `VerificationGuard`; KIP-890).
+//! Transaction verification state (KIP-890; Kafka's `VerificationStateEntry`).
 //!
-//! Before the first batch of a transaction comes into a partition, the coordinator is asked. Its answer may be overtaken: the
-//! transaction is aborted meanwhile, the marker is here, and the batch would open a transaction that nobody ends. So a guard is
-//! given out before the question; the batch must show it, and any marker or batch of the producer's transaction voids it.
+//! Before the first batch of a transaction is appended to a partition, the coordinator must confirm
+//! that the partition is part of it. That response can be stale: if the transaction is aborted and
+//! its marker written in the meantime, the batch would open a hanging transaction. So a guard is
+//! issued before the request, the append must present it, and any marker or transactional batch of
+//! the producer invalidates it.
 //!
-//! Only in memory, owned by the log's appender. An entry stays until the producer writes or is refused for good, so that strangers
-//! leave nothing behind, or is forgotten like idle producers.
+//! Owned by the log's appender and not persisted. An entry is removed when the producer writes,
+//! when it is definitively rejected, or when it expires like an idle producer.
 
 use std::collections::HashMap;
 
 use crate::log::validation::verification_guard::JoinGuard;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 
-/// A newer epoch of the producer has been in the partition: there is nothing to ask the coordinator.
+/// Verification is pointless, because the partition has seen a newer epoch of the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a newer epoch of the producer has been here")]
+#[error("the partition has seen a newer epoch of this producer")]
 pub struct StaleEpoch;
 
-/// The producers of one partition that are about to open a transaction.
+/// The pending verifications of one partition.
 #[derive(Clone, Debug, Default)]
 pub(in crate::log) struct Joins {
     by_id: HashMap<ProducerId, Join>,
 }
 
-/// One producer.
+/// The pending verification of one producer.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Join {
     pub(in crate::log) guard: JoinGuard,
-    /// The lowest that was announced in this epoch: a higher one must not be written before it, or it could never follow.
+    /// The lowest sequence announced in this epoch. A higher one must not be appended first, or the
+    /// lower one could never follow.
     pub(in crate::log) lowest_sequence: i32,
     pub(in crate::log) version: TransactionVersion,
     epoch: ProducerEpoch,
@@ -35,7 +38,7 @@ pub(in crate::log) struct Join {
 }
 
 impl Joins {
-    /// The guard of a producer; the one that was given out before, if it has not been used up.
+    /// Returns the producer's guard, reusing the existing one if it is still valid.
     pub(in crate::log) fn begin(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -63,19 +66,19 @@ impl Joins {
         self.by_id.get(&id)
     }
 
-    /// The coordinator has refused for good. What was asked for with another guard goes on.
+    /// Removes the entry after a definitive rejection, unless it has a newer guard.
     pub(in crate::log) fn give_up(&mut self, id: ProducerId, guard: JoinGuard) {
         if self.by_id.get(&id).is_some_and(|join| join.guard == guard) {
             self.by_id.remove(&id);
         }
     }
 
-    /// The producer is in its transaction, or the transaction has ended.
+    /// Removes the entry once the producer's transaction has opened or ended.
     pub(in crate::log) fn end(&mut self, id: ProducerId) {
         self.by_id.remove(&id);
     }
 
-    /// Forgets those that asked so long ago and never wrote.
+    /// Removes entries that are older than `expiration_ms`.
     pub(in crate::log) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.by_id.retain(|_, join| now.get().saturating_sub(join.since.get()) < expiration_ms);
     }
@@ -129,7 +132,7 @@ mod tests {
         assert_eq!(lowest(&joins), None);
         begin(&mut joins, 0, 0);
         joins.give_up(ProducerId::new(7), refused);
-        assert_eq!(lowest(&joins), Some(0), "asked for anew");
+        assert_eq!(lowest(&joins), Some(0), "a newer verification is kept");
     }
 
     #[test]

@@ -1,7 +1,9 @@
-//! Aborted transactions of a log, from the `.txnindex` files of its segments, or from what stands in for them (`unindexed`).
+//! Collects the aborted transactions of an offset range, for `read_committed` fetches and the
+//! cleaner. They come from each segment's `.txnindex`, or from a rebuild of it
+//! (`txn_index_rebuild`).
 //!
-//! A log may have very many, so a query reads only the blocks that can concern its range
-//! (`aborted_blocks`), and stops at the segment where nothing that matters was still open.
+//! A log may have very many, so a query reads only the index blocks that can overlap its range, and
+//! stops at the first segment by whose end all relevant transactions have completed.
 
 use std::io;
 use std::ops::Range;
@@ -16,9 +18,9 @@ use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
 
 impl LogView {
-    /// Aborted transactions that overlap `from..to`, in the order of their markers. Blocks on the
-    /// disk only where a segment that matters may have any. For a range without a transactional
-    /// batch no index is verified, and nothing is listed of one that was lost.
+    /// Returns the aborted transactions that overlap `from..to`, in marker order. Blocks only if a
+    /// relevant segment may have any. For a range without transactional batches, no index is
+    /// verified or rebuilt.
     pub fn aborted_between(&self, from: Offset, to: Offset) -> io::Result<Vec<AbortedTransaction>> {
         let query = Query { range: from..to, has_transactional: None, found: Vec::new() };
         let found = self.run(query)?.into_iter().map(|entry| AbortedTransaction {
@@ -28,8 +30,9 @@ impl LogView {
         Ok(found.collect())
     }
 
-    /// Those that overlap what a read from `from` on has returned, which was `len` bytes and nothing at or above `end`. It may
-    /// list a few more: how far the bytes reach is looked up in the index (Kafka's `LocalLog.addAbortedTransactions`). Blocks.
+    /// Returns the aborted transactions for a read of `len` bytes that started at `from` and
+    /// stopped below `end`. May list a few extra, because the upper bound comes from the offset
+    /// index (Kafka's `LocalLog.addAbortedTransactions`). Blocks.
     pub fn aborted_in(
         &self,
         from: Offset,
@@ -39,12 +42,14 @@ impl LogView {
         self.aborted_between(from, self.reach(from, len)?.min(end))
     }
 
-    /// False if no transaction was aborted from `from` on, so that [`LogView::aborted_between`] finds nothing and does not block.
+    /// False if no transaction was aborted at or after `from`; [`LogView::aborted_between`] then
+    /// returns nothing and does not block.
     pub fn may_have_aborted(&self, from: Offset) -> bool {
         self.with_aborted(from).next().is_some()
     }
 
-    /// The entries of all that overlap `from..to`, for one who has met a transactional batch there. Blocks.
+    /// Returns the index entries that overlap `from..to`, a range that the caller knows to contain
+    /// a transactional batch. Blocks.
     pub(in crate::log) fn aborted_entries(
         &self,
         from: Offset,
@@ -57,7 +62,7 @@ impl LogView {
         self.segments.holding(from).filter(move |(_, segment)| segment.may_have_aborted(from))
     }
 
-    /// In the order of their markers (Kafka's `TransactionIndex.collectAbortedTxns`).
+    /// Collects entries in marker order (Kafka's `TransactionIndex.collectAbortedTxns`).
     fn run(&self, mut query: Query) -> io::Result<Vec<AbortedEntry>> {
         for (number, _) in self.with_aborted(query.range.start) {
             if self.collect(number, &mut query)? >= Some(query.range.end) {
@@ -67,8 +72,8 @@ impl LogView {
         Ok(query.found)
     }
 
-    /// Adds the entries of segment `number`. Returns an offset below which no transaction of the
-    /// range ends in a later segment, if one is known.
+    /// Adds the entries of segment `number` to the query. Returns an offset below which no
+    /// transaction of the range ends in a later segment, if one is known.
     fn collect(&self, number: usize, query: &mut Query) -> io::Result<Option<Offset>> {
         let segment = &self.segments[number];
         if segment.unverified_for(query.range.start).is_some() && query.is_worth_a_scan(self)? {
@@ -79,9 +84,10 @@ impl LogView {
             Ok(Some(stable_to)) => return Ok(Some(stable_to)),
             Ok(None) => {}
             Err(error) if is_damage(&error) => {
-                // Fails if the whole segment is gone, in which case the index is not to blame.
+                // This fails if the whole segment was deleted, in which case the index is not at
+                // fault.
                 segment.files.open_once(FileKind::Log)?;
-                segment.distrust_transaction_index("the index has changed while the log was open");
+                segment.distrust_transaction_index("the index file changed while the log was open");
                 query.found.truncate(found_before);
             }
             Err(error) => return Err(error),
@@ -94,7 +100,8 @@ impl LogView {
         Ok(Some(searched.stable_to))
     }
 
-    /// An offset above all in the `len` bytes from the batch of `from` on.
+    /// Returns an upper bound for the offsets in the `len` bytes from the batch that contains
+    /// `from`.
     fn reach(&self, from: Offset, len: usize) -> io::Result<Offset> {
         for (number, segment) in self.segments.holding(from) {
             // Compaction may have left nothing at or above `from` in a segment.
@@ -116,7 +123,7 @@ struct Query {
 }
 
 impl Query {
-    /// Segments are scanned only for a range that holds a transactional batch.
+    /// Segments are scanned only if the range contains a transactional batch.
     fn is_worth_a_scan(&mut self, view: &LogView) -> io::Result<bool> {
         if self.has_transactional.is_none() {
             self.has_transactional =

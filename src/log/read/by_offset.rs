@@ -1,4 +1,4 @@
-//! Reading by offset: from the tail in memory, or through index and files.
+//! Reads by offset, from the tail cache or through the offset index and the segment files.
 
 use std::io;
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use crate::log::segment::header_scan::{BatchStart, StartScan};
 use crate::log::slice::{Part, Slice};
 use crate::types::Offset;
 
-/// Step in which a range is brought into the page cache.
+/// The step in which a range is prefetched into the page cache.
 const TOUCH_BYTES: usize = 64 << 10;
-/// Most bytes whose batch headers are checked on a thread that must not block.
+/// Maximum bytes whose batch headers are checked on a thread that must not block.
 const CACHED_CHECK_BYTES_MAX: u64 = 1 << 20;
 
 impl LogView {
-    /// Reads from memory alone: `Ok(None)` if files must be asked. Never blocks.
+    /// Reads from the tail cache. Returns `Ok(None)` on a cache miss. Never blocks.
     pub fn read_tail(&self, from: Offset, limit: ReadLimit) -> Result<Option<Slice>, ReadError> {
         self.check_range(from)?;
         let end = limit.end.min(self.log_end);
@@ -38,13 +38,13 @@ impl LogView {
         Ok(Some(Slice { parts, len: (range.1 - range.0) as usize }))
     }
 
-    /// Reads through index and files. Blocks; also warms the page cache for what it returns.
+    /// Reads from the segment files, and prefetches the result into the page cache. Blocks.
     pub fn read_files(&self, from: Offset, limit: ReadLimit) -> Result<Slice, ReadError> {
         self.read_with(Access::Blocking, from, limit)
     }
 
-    /// Reads through index and files as far as the page cache has them: `Ok(None)` if the disk must be asked, or the system
-    /// does not tell. Never blocks.
+    /// Reads from the segment files if everything needed is in the page cache. Returns `Ok(None)`
+    /// if it is not, or if the kernel cannot tell. Never blocks.
     pub fn read_cached(&self, from: Offset, limit: ReadLimit) -> Result<Option<Slice>, ReadError> {
         match self.read_with(Access::Cached, from, limit) {
             Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
@@ -52,7 +52,8 @@ impl LogView {
         }
     }
 
-    /// Lets go of the files that readers have opened; the next one opens them again. Blocks.
+    /// Closes the descriptors and memory maps that readers have opened; they are reopened on
+    /// demand. Blocks.
     pub fn close_files(&self) {
         for segment in self.segments.sealed.iter().chain([&self.segments.active]) {
             segment.files.close();
@@ -77,7 +78,7 @@ impl LogView {
                 let range = cut(&first, self.end_in_file(number, end, access)?, &limit);
                 return Ok(self.read_segment(number, range, access)?);
             }
-            // Compaction may have left nothing at or above `from` in this one.
+            // Compaction may have left nothing at or above `from` in this segment.
             if !self.may_have_gaps {
                 segment.tell_of_gap(from);
             }
@@ -85,8 +86,8 @@ impl LogView {
         Ok(Slice::default())
     }
 
-    /// The first batch of segment `number` whose last offset is at or above `offset`. A corrupt
-    /// batch that may hold it is reported.
+    /// Finds the first batch of segment `number` whose last offset is at or above `offset`. A
+    /// corrupt batch that may contain the offset is reported and returned as the inner error.
     pub(in crate::log) fn locate(
         &self,
         number: usize,
@@ -113,7 +114,7 @@ impl LogView {
         Ok(found)
     }
 
-    /// Checks the batches that `scan` finds in segment `number`.
+    /// Wraps a scan of segment `number` so that it detects corrupt batch headers.
     pub(in crate::log) fn checked(
         &self,
         number: usize,
@@ -123,7 +124,7 @@ impl LogView {
         CheckedScan::new(scan, self.segments[number].base..self.end_of(number), gaps)
     }
 
-    /// The offset at which segment `number` ends.
+    /// The exclusive end offset of segment `number`.
     pub(in crate::log) fn end_of(&self, number: usize) -> Offset {
         self.segments.get(number + 1).map_or(self.log_end, |next| next.base)
     }
@@ -149,8 +150,8 @@ impl LogView {
         Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
     }
 
-    /// `end`, or the position of the first corrupt batch after the sound one at `start`. Checks
-    /// what was written before the log was opened, once for readers that follow each other.
+    /// Returns `end`, or the position of the first corrupt batch after the valid one at `start`.
+    /// Only data from before the log was opened is checked, and only once for sequential readers.
     fn sound_end(
         &self,
         number: usize,
@@ -171,7 +172,7 @@ impl LogView {
         let mut scan = self.checked(number, scan)?;
         let mut sound_end = start;
         while sound_end < unchecked.end {
-            // The consumer gets the error when it asks for that batch.
+            // The consumer gets the error when it fetches that batch.
             let Some(Ok(batch)) = scan.next()? else { return Ok(sound_end) };
             sound_end = batch.end();
         }
@@ -179,13 +180,13 @@ impl LogView {
         Ok(end)
     }
 
-    /// A reader that goes through many segments leaves no descriptors behind: those of the segment before the one it reads
-    /// are closed. Another reader there opens them again.
+    /// Closes the segment before `number`, so that a reader that passes through many segments does
+    /// not accumulate descriptors. Other readers reopen it on demand.
     fn close_before(&self, number: usize, access: Access) -> io::Result<()> {
         let before = number.checked_sub(1).and_then(|before| self.segments.sealed.get(before));
         match (before, access) {
             (Some(before), Access::Blocking) => before.files.close(),
-            // Closing may wait for the disk, if the file was deleted meanwhile.
+            // Closing can block if the file has been deleted.
             (Some(before), Access::Cached) if !before.files.are_closed() => {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
@@ -202,7 +203,7 @@ impl LogView {
         Ok(())
     }
 
-    /// The first batch whose last offset is at or above `offset`, if the tail reaches back so far.
+    /// Finds the first batch whose last offset is at or above `offset`, if the tail cache has it.
     fn find_in_tail(&self, offset: Offset) -> Option<BatchStart> {
         if offset < self.segments.active.base {
             return None;
@@ -230,7 +231,8 @@ impl LogView {
         self.find_in_tail(end).map(|start| start.position)
     }
 
-    /// Where a read that stops before the batch holding `end` stops in segment `number`.
+    /// The position in segment `number` at which a read that excludes the batch containing `end`
+    /// stops.
     fn end_in_file(&self, number: usize, end: Offset, access: Access) -> io::Result<u64> {
         if end >= self.end_of(number) {
             return Ok(self.len_of(number));
@@ -243,7 +245,8 @@ impl LogView {
     }
 }
 
-/// The positions to return: from the first batch on, within the limit. Only the first batch may exceed it, if at all.
+/// Returns the byte range to send, starting at `first`. Only the first batch may exceed the limit,
+/// and only if `first_batch_whole` is set.
 fn cut(first: &BatchStart, end: u64, limit: &ReadLimit) -> (u64, u64) {
     let start = first.position;
     if first.end() > end {
@@ -256,8 +259,8 @@ fn cut(first: &BatchStart, end: u64, limit: &ReadLimit) -> (u64, u64) {
     (start, end.min(start + limit.bytes_max as u64))
 }
 
-/// Brings a range into the page cache, so that sending it need not wait for the disk. What is cached and what is not comes
-/// in runs, so one probe tells for a whole step; only steps that are not there are read.
+/// Prefetches a range into the page cache, so that sending it does not block. Cached pages come in
+/// runs, so one probe per step suffices, and only missing steps are read.
 fn touch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
     // The header at `start` has just been read. If the probe misses it, the file system does not
     // support probes (overlayfs), and every step would be read twice.

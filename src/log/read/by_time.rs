@@ -1,4 +1,4 @@
-//! Searching by time (ListOffsets; Kafka's `UnifiedLog.fetchOffsetByTimestamp`).
+//! Looks up offsets by timestamp, for ListOffsets (Kafka's `UnifiedLog.fetchOffsetByTimestamp`).
 
 use std::io;
 
@@ -10,7 +10,7 @@ use crate::log::segment::{LargestTimestamp, Segment};
 use crate::types::{Offset, Timestamp};
 
 impl LogView {
-    /// Searches by time; nothing at or beyond `end` is found. Blocks.
+    /// Finds the record for `query`; a result at or beyond `end` is discarded. Blocks.
     pub fn offset_at(&self, query: TimeQuery, end: Offset) -> io::Result<Option<OffsetAtTime>> {
         let found = match query {
             TimeQuery::At(time) => self.first_at_or_after(time)?,
@@ -34,7 +34,8 @@ impl LogView {
         Ok(None)
     }
 
-    /// Time index, then offset index, then the batches from there on, then the records of those that may hold it.
+    /// Narrows the search through the time index, the offset index, the batch headers and finally
+    /// the records.
     fn search_segment(
         &self,
         number: usize,
@@ -59,7 +60,7 @@ impl LogView {
         Ok(None)
     }
 
-    /// The first record with the largest timestamp of all.
+    /// Finds the first record with the largest timestamp in the log.
     fn latest(&self) -> io::Result<Option<OffsetAtTime>> {
         let mut best: Option<(usize, LargestTimestamp)> = None;
         let mut number = 0;
@@ -81,7 +82,6 @@ impl LogView {
         find_record(segment, &start, |_, timestamp| timestamp == largest.timestamp)
     }
 
-    /// Largest timestamp of segment number `number`.
     fn largest_of(&self, number: usize, segment: &Segment) -> io::Result<LargestTimestamp> {
         let is_active = number == self.segments.sealed.len();
         let indexed = if is_active { self.active_largest } else { segment.largest_timestamp()? };
@@ -89,7 +89,7 @@ impl LogView {
     }
 }
 
-/// The first record of a batch for which `is_hit` holds.
+/// Finds the first record of a batch that satisfies `is_hit`.
 fn find_record(
     segment: &Segment,
     start: &BatchStart,

@@ -1,4 +1,4 @@
-//! Every record of a log, in order: how a coordinator reads its state back.
+//! A scan of every record of a log in order, with which coordinators load their state.
 
 use std::io;
 
@@ -12,43 +12,37 @@ use crate::log::segment::FileKind;
 use crate::log::segment::batch_reader::BatchReader;
 use crate::types::{Offset, Outcome, ProducerId};
 
-/// What a log holds at an offset.
+/// A record or transaction marker with its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEntry<'a> {
-    /// Where.
     pub offset: Offset,
-    /// What.
     pub kind: LogEntryKind<'a>,
 }
 
-/// A record, or the end of a transaction.
+/// The content of a [`LogEntry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogEntryKind<'a> {
-    /// A record of a client.
+    /// A data record; a key or value of `None` is null.
     Record {
-        /// `None` is null.
         key: Option<&'a [u8]>,
-        /// `None` is null.
         value: Option<&'a [u8]>,
-        /// The producer, if it belongs to a transaction.
+        /// The producer id, if the record is transactional.
         transaction: Option<ProducerId>,
     },
-    /// A commit marker.
     Commit(ProducerId),
-    /// An abort marker.
     Abort(ProducerId),
 }
 
 impl LogView {
-    /// Hands every entry of the view to `each`, from the log start to the log end, whatever is above the high watermark
-    /// included. Blocks. Damage is an error of kind `InvalidData`.
+    /// Calls `each` for every entry from the log start offset to the log end offset, including
+    /// those above the high watermark. Blocks. Corruption is an error of kind `InvalidData`.
     pub fn read_entries(&self, each: &mut dyn FnMut(LogEntry<'_>)) -> io::Result<()> {
         let mut number = self.segments.number_of(self.log_start);
         while let Some(segment) = self.segments.get(number) {
             number += 1;
             let len = self.len_of(number - 1);
             if len == 0 {
-                // Nothing was appended to it yet: it may have no file.
+                // An empty segment may not have a file yet.
                 continue;
             }
             let file = segment.files.open(FileKind::Log)?;

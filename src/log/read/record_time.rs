@@ -1,4 +1,4 @@
-//! The time of a record, by its offset: how long a consumer that has read up to there has been waiting for it.
+//! Looks up the timestamp of the record at an offset, from which consumer lag in time is computed.
 
 use std::io;
 
@@ -10,15 +10,17 @@ use crate::log::codec::stored_records::first_record;
 use crate::log::segment::header_scan::BatchStart;
 use crate::types::{Offset, Timestamp};
 
-/// Batches without a record that counts (ends of transactions, what compaction has left) that are passed before giving up.
+/// Maximum batches without a usable record (transaction markers, batches emptied by compaction) to
+/// skip before giving up.
 const LOOKS_MAX: usize = 64;
 
-/// Largest batch that is read for the time of a record inside it; of a larger one the time of its first record is taken.
+/// The largest batch that is read in full; for a larger one the base timestamp is used.
 const BATCH_BYTES_MAX: u64 = 1 << 20;
 
 impl LogView {
-    /// Timestamp of the first record at or after `offset`; `None` if there is none, or it has no time. Mostly an index
-    /// look-up and the start of one batch; leaves no file open. Blocks.
+    /// Returns the timestamp of the first record at or after `offset`, or `None` if there is no
+    /// such record or it has no timestamp. Usually costs an index lookup and one batch header, and
+    /// leaves no file open. Blocks.
     pub fn time_of(&self, offset: Offset) -> io::Result<Option<Timestamp>> {
         let from = offset.max(self.log_start);
         if from >= self.log_end {
@@ -66,8 +68,8 @@ fn time_in(log: &dyn File, start: &BatchStart, from: Offset) -> io::Result<Optio
     Ok(hit.map(|(_, timestamp)| timestamp))
 }
 
-/// What the header alone tells: everything under the broker's clock; else the time of the first record, if that is the one
-/// and compaction has left it and its base time in place.
+/// Returns the timestamp if the header alone determines it: always with LogAppendTime, otherwise
+/// only for the first record, and only if compaction has changed neither it nor the base timestamp.
 fn time_by_header(header: &BatchHeader, from_its_start: bool) -> Option<Timestamp> {
     if header.timestamp_type() == TimestampType::LogAppendTime {
         return Some(header.max_timestamp);

@@ -1,9 +1,9 @@
-//! Compares a preexisting transaction index with the batches of its segment.
+//! Verifies a preexisting transaction index against the batches of its segment.
 //!
-//! The file has no checksum, and an emptied one looks like that of a segment without aborts. So
-//! before it answers a reader or the cleaner, the batch headers from the reader's offset to the end
-//! of the segment are compared with it, once while the log is open. A consumer near the end of the
-//! log therefore pays only for its lag. Why: `docs/decisions/16-side-files-are-hints.md`.
+//! The file has no checksum, and a truncated one looks like that of a segment without aborts. So
+//! before it is used for a reader or the cleaner, it is compared with the batch headers from the
+//! reader's offset to the end of the segment, once while the log is open. A consumer near the end
+//! of the log therefore pays only for its lag. See `docs/decisions/16-side-files-are-hints.md`.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,17 +20,17 @@ use crate::log::segment::txn_index::reader::FileEntries;
 use crate::log::segment::txn_index::state::{Trust, Verified};
 use crate::types::{Offset, Outcome, ProducerId};
 
-/// What a comparison found.
+/// The result of a comparison.
 enum Verdict {
-    /// The index is right, and these transactions are open at the end.
+    /// The index is correct, and these transactions are open at the end of the segment.
     Matches(OpenTransactions),
     Differs,
-    /// The batches cannot vouch for anything.
+    /// A corrupt batch prevents the comparison.
     LogIsCorrupt,
 }
 
 impl Segment {
-    /// What is verified of its transaction index, if that is not enough for a reader at `from`.
+    /// Returns the verified range of the transaction index if it does not cover a reader at `from`.
     pub(in crate::log) fn unverified_for(&self, from: Offset) -> Option<Verified> {
         match self.aborts.state().trust {
             Trust::Preexisting(verified) if from.max(self.base) < verified.from => Some(verified),
@@ -40,21 +40,22 @@ impl Segment {
 }
 
 impl LogView {
-    /// Verifies all of the transaction index of segment `number`, or searches for a lost one.
+    /// Verifies the whole transaction index of segment `number`, or rebuilds a missing one.
     pub(in crate::log) fn verify_transaction_index(&self, number: usize) -> io::Result<()> {
         self.verify_aborted(number, self.segments[number].base)?;
         self.searched(number).map(drop)
     }
 
-    /// Makes sure that the transaction index of segment `number` is right for a reader at `from`,
-    /// or is not used any more. Blocks.
+    /// Ensures that the transaction index of segment `number` is either correct for a reader at
+    /// `from` or marked unusable. Blocks.
     pub(in crate::log) fn verify_aborted(&self, number: usize, from: Offset) -> io::Result<()> {
         let segment = &self.segments[number];
         let _one_at_a_time = segment.aborts.scanning.lock();
         let Some(Verified { from: verified_from, end, .. }) = segment.unverified_for(from) else {
             return Ok(());
         };
-        // At least twice as much as before, or a consumer that seeks backwards costs the square.
+        // At least double the verified range; otherwise a consumer that seeks backwards causes
+        // quadratic work.
         let doubled = verified_from.plus(verified_from.get() - end.get());
         let from = from.min(doubled).max(segment.base);
         let stable_to = match self.compare(number, from, end) {
@@ -63,7 +64,8 @@ impl LogView {
             Ok(Verdict::Differs) if !self.has_valid_checksums(number)? => segment.base,
             Err(error) if !is_damage(&error) => return Err(error),
             Ok(Verdict::Differs) | Err(_) => {
-                // Fails if the whole segment is gone, in which case the index is not to blame.
+                // This fails if the whole segment was deleted, in which case the index is not at
+                // fault.
                 segment.open_log(Access::Blocking)?;
                 segment
                     .distrust_transaction_index("the index does not match the segment's markers");
@@ -113,7 +115,8 @@ impl LogView {
         Ok(Verdict::Matches(replay.all_open()))
     }
 
-    /// Readers of earlier segments depend on where the transactions that end here begin.
+    /// Starts with the transactions that are open at the segment's base offset, because readers of
+    /// earlier segments depend on the first offsets of the transactions that end here.
     fn begin_replay(&self, number: usize, from: Offset) -> io::Result<Replay> {
         let mut replay = Replay::default();
         if number == 0 || from > self.segments[number].base {
@@ -130,7 +133,7 @@ impl LogView {
     }
 
     /// False if compaction has removed the first batch of a transaction. It may then have removed
-    /// the marker and the index entry too, while a snapshot still calls the transaction open.
+    /// the marker and the index entry too, while a snapshot still lists the transaction as open.
     fn may_still_have(&self, producer: ProducerId, first_offset: Offset) -> io::Result<bool> {
         if first_offset < self.segments[0].base {
             return Ok(!self.may_have_gaps);
@@ -142,7 +145,8 @@ impl LogView {
         Ok(header.is_some_and(|h| h.base_offset == first_offset && h.producer_id == producer))
     }
 
-    /// A flipped bit in a marker must not cost the index its entry.
+    /// Checked before an index is discarded: a flipped bit in a marker must not remove a correct
+    /// entry.
     fn has_valid_checksums(&self, number: usize) -> io::Result<bool> {
         let segment = &self.segments[number];
         let mut scan = segment.scan_once(segment.base, self.len_of(number))?;
@@ -155,20 +159,20 @@ impl LogView {
     }
 }
 
-/// The transactions at one point of a comparison.
+/// The open transactions at the current position of a comparison.
 #[derive(Debug, Default)]
 struct Replay {
-    /// Those with batches in the log.
+    /// Open transactions with batches in the log.
     open: OpenTransactions,
-    /// First offsets of those that were open at the start of the segment.
+    /// First offsets of the transactions that were open at the start of the segment.
     inherited: HashMap<ProducerId, Offset>,
-    /// Where any other begins at the earliest, if that is known.
+    /// A lower bound for the first offset of any other transaction, if known.
     lowest_first_offset: Option<Offset>,
     last_markers: HashMap<ProducerId, Offset>,
 }
 
 impl Replay {
-    /// Passes a control batch; false unless `entry` is what the index must have for it.
+    /// Applies a control batch. Returns false unless `entry` is what the index must contain for it.
     fn end_transaction(
         &mut self,
         marker: &BatchHeader,

@@ -1,9 +1,10 @@
-//! Segments without a usable transaction index: nothing was aborted in them, or the file is lost
-//! or damaged.
+//! Rebuilds the transaction index of a segment that has no usable one, either because nothing was
+//! aborted in it or because the file is lost or corrupt.
 //!
-//! Only their batches tell which, so such a segment is searched when a reader or the cleaner first needs to know, on that thread. What
-//! was found answers from memory while the log is open; the appender writes it down for the next time, and adds nothing to it: an abort
-//! begins a new segment. Why: `docs/decisions/13-lost-transaction-indexes.md`.
+//! Only the batches can distinguish these cases, so the segment is scanned when a reader or the
+//! cleaner first needs its index, on that thread. The result is served from memory while the log is
+//! open. The appender persists it for the next startup but never extends it: an abort rolls a new
+//! segment. See `docs/decisions/13-lost-transaction-indexes.md`.
 
 use std::io;
 use std::ops::Range;
@@ -23,7 +24,8 @@ use crate::log::segment::txn_index::state::Trust;
 use crate::types::{Offset, Outcome};
 
 impl LogView {
-    /// Is any batch in `from..to` part of a transaction? Meant for what a read has just brought into the page cache. Blocks.
+    /// True if any batch in `from..to` is transactional. Intended for a range that a read has just
+    /// brought into the page cache. Blocks.
     pub(in crate::log) fn has_transactional(&self, from: Offset, to: Offset) -> io::Result<bool> {
         for (number, segment) in self.segments.holding(from).take_while(|(_, s)| s.base < to) {
             let range = from.max(segment.base)..to.min(self.log_end);
@@ -57,7 +59,8 @@ impl LogView {
         Ok(false)
     }
 
-    /// What was aborted in segment `number`, if it has no usable index. Blocks; the first time for all its batch headers.
+    /// Returns the rebuilt index of segment `number`, or `None` if its file is usable. Blocks; the
+    /// first call scans all batch headers.
     pub(in crate::log) fn searched(&self, number: usize) -> io::Result<Option<Arc<Searched>>> {
         let segment = &self.segments[number];
         let _one_at_a_time = segment.aborts.scanning.lock();
@@ -81,7 +84,8 @@ impl LogView {
         Ok(Some(searched))
     }
 
-    /// The transactions that are open where segment `number` begins: from the nearest base where they are known.
+    /// Returns the transactions that are open at the start of segment `number`, scanning forward
+    /// from the nearest segment where they are known.
     pub(in crate::log) fn open_before(&self, number: usize) -> io::Result<OpenTransactions> {
         let mut first = number;
         let mut open = loop {
@@ -97,7 +101,8 @@ impl LogView {
         Ok(open)
     }
 
-    /// By the segment's snapshot, from which no open transaction expires, or by a scan of the segment in front of it.
+    /// Uses the segment's producer snapshot, from which open transactions never expire, or an
+    /// earlier scan of the previous segment.
     fn known_open_before(&self, number: usize) -> io::Result<Option<OpenTransactions>> {
         let snapshot = match self.segments[number].files.open_once(FileKind::Snapshot) {
             Ok(file) => snapshots::open_transactions(file.as_ref())?,
@@ -110,7 +115,8 @@ impl LogView {
         }))
     }
 
-    /// Goes through segment `number`, at whose start the transactions in `open` are open.
+    /// Scans segment `number`. `open` holds the open transactions at its start, and afterwards
+    /// those at its end.
     fn search(&self, number: usize, open: &mut OpenTransactions) -> io::Result<Searched> {
         let (segment, len) = (&self.segments[number], self.len_of(number));
         let (mut aborted, mut end, mut corrupt) = (Vec::new(), segment.base, None);

@@ -1,9 +1,10 @@
-//! What is looked at after a clean stop: the end of the last segment.
+//! The check after a clean shutdown, which covers only the end of the last segment.
 //!
-//! Kafka trusts it. With a torn or zero tail, an index entry behind the end or a lost time index it then refuses to start,
-//! serves less than there is, appends behind garbage or answers timestamp questions wrongly. Here the last index entries and
-//! the batches behind them must fit; if they do not, the whole segment is scanned. Checksums
-//! are not looked at here: readers see a flipped bit in a batch that is whole.
+//! Kafka trusts that segment. Given a torn or zeroed tail, an index entry beyond the end or a lost
+//! time index, it then refuses to start, hides records, appends after garbage or returns wrong
+//! offsets for timestamps. Here the last index entries must match the batches after them; otherwise
+//! the whole segment is scanned. Checksums are not verified, so a flipped bit in a complete batch
+//! reaches consumers.
 
 use std::io;
 use std::ops::Range;
@@ -15,10 +16,10 @@ use crate::log::segment::index::{read_offset_entry, read_time_entry};
 use crate::log::segment::{FileKind, LargestTimestamp, Segment};
 use crate::types::{Offset, Timestamp};
 
-/// Where a segment ends that was closed properly.
+/// The end of a cleanly closed segment.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct TailCheck {
-    /// Behind the last whole batch.
+    /// The position after the last complete batch.
     pub(in crate::log) end: u64,
     pub(in crate::log) log_end: Offset,
     pub(in crate::log) largest: LargestTimestamp,
@@ -26,7 +27,8 @@ pub(in crate::log) struct TailCheck {
     pub(in crate::log) last_time_entry: Timestamp,
 }
 
-/// Looks at the end of a segment; the inner error says why it must be rebuilt. Reads O(1).
+/// Checks the end of a segment with O(1) reads. The inner error is the reason why it must be
+/// rebuilt.
 pub(in crate::log) fn check_tail(
     found: &FoundSegment,
 ) -> io::Result<Result<TailCheck, &'static str>> {
@@ -54,8 +56,8 @@ pub(in crate::log) fn check_tail(
             break;
         }
         if !fits_segment(segment, start.last_offset) {
-            // Whether it is good data is for those to say who read all of it.
-            return Ok(Err("an offset is too far from the segment's own"));
+            // Only a full scan can tell whether the data is valid.
+            return Ok(Err("an offset is too far from the segment's base offset"));
         }
         if start.max_timestamp > largest.timestamp {
             largest =
@@ -65,7 +67,7 @@ pub(in crate::log) fn check_tail(
         log_end = start.last_offset.plus(1);
     }
     if log_end == segment.base {
-        return Ok(Err("it holds no batch where it should"));
+        return Ok(Err("there is no valid batch at the last indexed position"));
     }
     if !time_index_fits(&last_times, segment.base..log_end, largest.timestamp)
         || !segment.ends_with_largest(largest.timestamp, end)?
@@ -73,12 +75,13 @@ pub(in crate::log) fn check_tail(
         segment
             .files
             .report_index(FileKind::TimeIndex, "its last entry does not match the segment");
-        return Ok(Err("the time index does not belong to it"));
+        return Ok(Err("the time index does not match the segment"));
     }
     Ok(Ok(TailCheck { end, log_end, largest, last_time_entry }))
 }
 
-/// The last entry must rise above the one before it and name the last offset of the batch that it points at.
+/// The last entry must be above the previous one and have the last offset of the batch that it
+/// points at.
 fn last_offset_entry_fits(segment: &Segment, len: u64) -> io::Result<bool> {
     let count = segment.index.counts().offsets;
     let Some(last) = count.checked_sub(1) else { return Ok(true) };
@@ -97,7 +100,7 @@ fn last_offset_entry_fits(segment: &Segment, len: u64) -> io::Result<bool> {
     Ok(batch.is_some_and(|batch| batch.last_offset == entry.offset))
 }
 
-/// The last two, or as many as there are.
+/// Returns up to the last two entries.
 fn last_time_entries(segment: &Segment) -> io::Result<Vec<TimeEntry>> {
     let count = segment.index.counts().times;
     if count == 0 {
@@ -108,7 +111,7 @@ fn last_time_entries(segment: &Segment) -> io::Result<Vec<TimeEntry>> {
     (count.saturating_sub(2)..count).map(read).collect()
 }
 
-/// A closed segment with timestamps has a closing entry, which lies in it.
+/// A closed segment with timestamps has a final entry, whose offset is within the segment.
 fn time_index_fits(last: &[TimeEntry], offsets: Range<Offset>, largest: Timestamp) -> bool {
     let rise = last.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
     last.last().map_or(largest == Timestamp::NONE, |entry| rise && offsets.contains(&entry.offset))

@@ -1,5 +1,5 @@
-//! What a crash may leave behind in a partition's directory: files to be deleted, and replacements of segments that were
-//! not finished (Kafka's `LogLoader`).
+//! Cleans up after a crash in a partition directory: deletes leftover files, and completes or rolls
+//! back interrupted segment swaps (Kafka's `LogLoader`).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,11 +15,11 @@ const CLEANED_SUFFIX: &str = Suffix::Cleaned.text();
 const SWAP_SUFFIX: &str = Suffix::Swap.text();
 const DELETED_SUFFIX: &str = Suffix::Deleted.text();
 
-/// Removes `.deleted` and `.cleaned` files and finishes replacements; the names that are left.
+/// Deletes `.deleted` and `.cleaned` files and completes swaps. Returns the remaining names.
 ///
-/// A `.cleaned` file means that a replacement had not come to the end of its renames: the `.swap` files from its base on are
-/// part of it and go too. Every other `.swap` is a finished replacement: the segments in its range are deleted and it takes
-/// their place. A crash in here leaves what the next sweep brings to the same end.
+/// A `.cleaned` file means that a swap had not finished its renames, so the `.swap` files from its
+/// base offset on are deleted too. Every other `.swap` file is complete: the segments in its range
+/// are deleted and it replaces them. This function is idempotent, so a crash within it is harmless.
 pub(in crate::log) fn finish_replacements(
     files: &dyn FileSystem,
     directory: &Path,
@@ -31,7 +31,8 @@ pub(in crate::log) fn finish_replacements(
     let cleaned_from =
         names.iter().filter(|name| name.ends_with(CLEANED_SUFFIX)).filter_map(base_of);
     if let Some(from) = cleaned_from.min() {
-        // Before the `.cleaned` files, which alone tell that these are not finished.
+        // These go before the `.cleaned` files, which are the only evidence that they are
+        // incomplete.
         let is_unfinished = |name: &String| {
             name.ends_with(SWAP_SUFFIX) && base_of(name).is_some_and(|base| base >= from)
         };
@@ -68,7 +69,7 @@ fn remove_indexes_of_deleted(
     remove(files, directory, names, goes)
 }
 
-/// Finished replacements take the places of the segments in their range.
+/// Replaces the segments in the range of the complete `.swap` files.
 fn take_places(
     files: &dyn FileSystem,
     directory: &Path,
@@ -95,13 +96,13 @@ fn has_any_suffix(name: &str) -> bool {
     [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX].iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// True for the files that go with a replaced segment; its producer snapshot stays.
+/// True for the files that are deleted with a replaced segment; its producer snapshot is kept.
 fn is_segment_file(name: &str) -> bool {
     FileKind::OF_A_SEGMENT.iter().any(|kind| name.ends_with(&format!(".{}", kind.extension())))
 }
 
-/// What finished replacements cover: the offsets from the smallest base to the largest end, and the places of those that
-/// have no batch left.
+/// The segments that complete swaps replace: those from the smallest base offset to the largest end
+/// offset, and those at the base offset of an empty `.swap` file.
 struct SwapRange {
     from: Offset,
     to: Offset,
@@ -130,7 +131,7 @@ fn swap_range(
     Ok(bases.first().copied().map(|from| SwapRange { from, to, bases }))
 }
 
-/// The offset behind the last whole batch of a file.
+/// The offset after the last complete batch of a file.
 fn end_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
     let file = files.open(path, OpenMode::ReadOnly)?;
     let mut scan = StartScan::new(Arc::clone(&file), 0, file.len()?);

@@ -1,4 +1,4 @@
-//! Tells a torn tail, which recovery truncates, from damage, which it must not
+//! Distinguishes a torn tail, which recovery truncates, from corruption, which it must not
 //! (`docs/decisions/14-damaged-logs.md`). Recovery and `highwater repair` share these rules.
 
 use std::collections::BTreeSet;
@@ -15,12 +15,12 @@ use crate::log::segment::header_scan::StartScan;
 use crate::log::segment::{FileKind, base_of, file_name};
 use crate::types::Offset;
 
-/// What the log directory knows of the previous run of a log.
+/// What the log directory's checkpoints record about the previous run of a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Evidence {
-    /// The checkpointed recovery point, also after a clean stop: the log must reach it.
+    /// The checkpointed recovery point, even after a clean shutdown. The log must reach it.
     pub(crate) synced_to: Offset,
-    /// The machine has not rebooted and no sync has failed, so every write is still there.
+    /// The machine has not rebooted and no fsync has failed, so no write can have been lost.
     pub(crate) cache_survived: bool,
 }
 
@@ -29,7 +29,7 @@ impl Evidence {
     pub(crate) const NONE: Self = Self { synced_to: Offset::ZERO, cache_survived: false };
 }
 
-/// Damage that keeps a log from being opened. Nothing was removed from it.
+/// Corruption that prevents a log from being opened. Nothing was removed from the log.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
 pub(in crate::log) struct Corruption {
@@ -47,7 +47,7 @@ impl Corruption {
     }
 }
 
-/// Everything that decides about an invalid batch in one log.
+/// The inputs that decide how an invalid batch in one log is treated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DamageRules {
     start: StartMode,
@@ -96,7 +96,7 @@ impl DamageRules {
         is_unsynced && self.holes_expected
     }
 
-    /// True if neither compaction nor a deletion explains a gap that ends at `next_base`.
+    /// True if neither compaction nor deletion explains a gap that ends at `next_base`.
     pub(in crate::log) fn is_unexplained_gap(&self, next_base: Offset) -> bool {
         next_base > self.gaps_below.max(self.log_start)
     }
@@ -106,8 +106,8 @@ impl DamageRules {
         offset <= self.log_start
     }
 
-    /// True if the log may be truncated at `bad`, where it has reached `log_end`, without an
-    /// operator. `next_base` is that of the next segment.
+    /// True if the log may be truncated at `bad`, where it has reached `log_end_offset`, without an
+    /// operator's decision. `next_base` is the base offset of the next segment.
     pub(in crate::log) fn is_torn(
         &self,
         bad: &BadRange,
@@ -120,7 +120,7 @@ impl DamageRules {
         next_base.is_some() || !self.ends_early(log_end)
     }
 
-    /// The header of a damaged batch that can stay in the log and be served as it is stored: its
+    /// Returns the header of a damaged batch that can stay in the log and be served as stored: its
     /// neighbours confirm its length and offsets, and no transaction depends on it.
     pub(in crate::log) fn servable(
         &self,
@@ -137,7 +137,8 @@ impl DamageRules {
         })
     }
 
-    /// Why the batch at `position` cannot follow `log_end`, if it cannot. Blocks after a gap.
+    /// Returns the reason why the batch at `position` cannot follow `log_end_offset`, if there is
+    /// one. Reads from the file only after a gap.
     pub(in crate::log) fn defect(
         &self,
         (file, position): (&dyn File, u64),
@@ -151,7 +152,9 @@ impl DamageRules {
         let (first, last) = (batch.offset_field(), batch.last_offset());
         let end = position + batch.bytes().len() as u64;
         if end > i32::MAX as u64 {
-            return Ok(Some("a segment is shorter than 2^31 bytes".to_owned()));
+            return Ok(Some(
+                "the batch ends beyond the maximum segment size of 2^31 bytes".to_owned(),
+            ));
         }
         let is_misplaced = match batch.header() {
             Some(header) if first > log_end => {
@@ -162,8 +165,9 @@ impl DamageRules {
         Ok(is_misplaced.then(|| format!("offsets {first}..={last} do not follow {log_end}")))
     }
 
-    /// No checksum covers a base offset. One that was damaged upwards shows as a gap that what
-    /// follows does not have; in the last batch of a log, as a gap made by one changed byte.
+    /// No checksum covers the base offset. Corruption that raises it shows as a gap that the
+    /// following batch does not share or, in the last batch of a log, as a gap caused by one
+    /// changed byte.
     fn is_displaced(&self, header: &BatchHeader, log_end: Offset, next: Option<Offset>) -> bool {
         let end_without_gap = log_end.plus(i64::from(header.last_offset_delta) + 1);
         if let Some(next) = next {
@@ -176,8 +180,8 @@ impl DamageRules {
             || (is_one_byte && !is_confirmed && self.is_unexplained_gap(header.base_offset))
     }
 
-    /// The `.log` of a segment in the middle of the log that is gone while its index is there.
-    /// Compaction leaves gaps, but no such index. Reads only if there is one.
+    /// Finds a segment in the middle of the log whose `.log` is missing while its index exists.
+    /// Compaction leaves gaps, but never such an index. Reads files only if there is one.
     pub(in crate::log) fn missing_segment(
         &self,
         files: &dyn FileSystem,

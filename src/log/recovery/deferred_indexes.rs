@@ -1,7 +1,11 @@
-//! After a kill the last segment mostly goes on as the broker had it: with its index entries and its producers in memory, until a roll,
-//! an interim snapshot or the stop writes them. Three files less to write and to sync are most of the recovery of a small log.
+//! Defers writing the indexes and producer snapshot of the last segment after a crash.
 //!
-//! That is safe as long as nothing on disk describes batches that are gone, since others are about to take their offsets.
+//! The segment usually continues as it was in the previous run, with its index entries and producer
+//! state in memory until a roll, an interim snapshot or the shutdown writes them. Writing and
+//! syncing those three files would be most of the recovery time of a small log.
+//!
+//! This is safe as long as no file describes batches that were lost, since new batches will reuse
+//! their offsets.
 
 use std::io;
 use std::sync::Arc;
@@ -14,11 +18,12 @@ use crate::log::format::time_index::{self, TimeIndex};
 use crate::log::segment::index::read_index_prefix;
 use crate::log::segment::{FileKind, file_name};
 
-/// A larger index is written anew rather than read: Kafka's are 10 MiB of zeros when it was killed.
+/// A larger index is rewritten instead of checked: a killed Kafka leaves 10 MiB of zeros.
 const SMALL_INDEX_BYTES_MAX: usize = 4 << 10;
 
 impl Recovery<'_> {
-    /// May what lies beside the last segment, which has just been scanned, stay as it is?
+    /// True if the index and snapshot files of the last segment, which has just been scanned, can
+    /// stay as they are.
     pub(in crate::log) fn may_stay_unfinished(
         &self,
         found: &FoundSegment,
@@ -42,7 +47,8 @@ impl Recovery<'_> {
             && self.is_sound(found, FileKind::TimeIndex, times)?)
     }
 
-    /// Only the batches above the recovery point are to be synced.
+    /// Finishes the segment without writing anything; only the batches above the recovery point
+    /// need an fsync.
     pub(in crate::log) fn leave_unfinished(&mut self, rebuilt: Rebuilt) -> io::Result<Ended> {
         let Rebuilt { mut active, log_end, producers, .. } = rebuilt;
         if self.args.start != (StartMode::Unclean { recovery_point: log_end }) {
@@ -52,7 +58,7 @@ impl Recovery<'_> {
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
         if self.snapshots.newest().is_some_and(|at| at > active.segment.base) {
-            // Removes one that is torn.
+            // Loading deletes the snapshot if it is torn.
             self.load_snapshot(log_end)?;
         }
         self.carried = Some((log_end, producers));
@@ -60,7 +66,7 @@ impl Recovery<'_> {
         Ok(Ended { active, log_end, was_cut: false, is_in_memory: true })
     }
 
-    /// True if there is no such index, or a small one that is sound to its end.
+    /// True if the index does not exist, or is small and valid to its end.
     fn is_sound(
         &self,
         found: &FoundSegment,

@@ -1,4 +1,4 @@
-//! The segments that a partition's directory holds.
+//! Lists the segments in a partition directory.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,25 +12,26 @@ use crate::log::segment::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{FileKind, Segment, SegmentFiles, base_of, file_name, txn_index};
 use crate::types::Offset;
 
-/// A segment as its files are.
+/// A segment as found on disk, before recovery.
 #[derive(Clone, Debug)]
 pub(in crate::log) struct FoundSegment {
     pub(in crate::log) segment: Arc<Segment>,
-    /// Bytes of the `.log`.
+    /// The length of the `.log` file.
     pub(in crate::log) len: u64,
-    /// An index is missing or cannot be one.
+    /// An index is missing or malformed.
     pub(in crate::log) must_be_rebuilt: bool,
     pub(in crate::log) has_transaction_index: bool,
 }
 
 impl FoundSegment {
-    /// It is taken as it is, and ends at `end`. Readers verify what they need of it.
+    /// Accepts the segment, which ends at offset `end`, without a scan. Readers verify what they
+    /// use.
     pub(in crate::log) fn trust_up_to(&self, end: Offset) {
         self.segment.set_preexisting(self.len, end, self.has_transaction_index);
     }
 }
 
-/// All segments in order. Index files without a `.log` are removed.
+/// Returns all segments in order, and deletes index files that have no `.log`.
 pub(in crate::log) fn find_segments(
     files: &Arc<dyn FileSystem>,
     directory: &Arc<Path>,
@@ -43,7 +44,7 @@ pub(in crate::log) fn find_segments(
         if *name == file_name(base, FileKind::Log) {
             found.push(find_segment(files, directory, names, base)?);
         } else if !is_log(base) && is_index(name) {
-            tracing::warn!(directory = %directory.display(), name, "an index without its log is removed");
+            tracing::warn!(directory = %directory.display(), name, "deleting an orphaned index file that has no .log file");
             files.remove_file(&directory.join(name))?;
         }
     }
@@ -72,7 +73,7 @@ fn find_segment(
     let offsets =
         len_of(FileKind::OffsetIndex)?.and_then(|len| entries(len, offset_index::ENTRY_LEN));
     let times = len_of(FileKind::TimeIndex)?.and_then(|len| entries(len, time_index::ENTRY_LEN));
-    // A segment that nothing was ever appended to has no index files yet.
+    // An empty segment has no index files yet.
     let mut must_be_rebuilt = len > 0 && (offsets.is_none() || times.is_none());
     let counts = EntryCounts { offsets: offsets.unwrap_or(0), times: times.unwrap_or(0) };
     let index = Arc::new(SegmentIndex::new(base, counts));
@@ -95,7 +96,7 @@ fn entries(len: u64, entry_len: usize) -> Option<usize> {
 }
 
 impl FoundSegment {
-    /// Reports each index that is missing or malformed, of a segment that was complete on disk.
+    /// Reports each missing or malformed index of a segment that was completely synced.
     pub(in crate::log) fn report_unusable_indexes(&self) -> io::Result<()> {
         let files = &self.segment.files;
         let kinds = [

@@ -1,8 +1,7 @@
-//! What a log does without disk space so that it can still be read and can give space back:
-//! recovery keeps what it has rebuilt in memory, and retention seals a segment without indexes.
+//! Recovery on a full disk: rebuilt indexes stay in memory, so that the log can still be read.
 //!
-//! In both cases an index file is removed, so that the next start rebuilds the segment's files
-//! instead of trusting incomplete ones.
+//! The index files are deleted, so that the next startup rebuilds them instead of trusting
+//! incomplete ones.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use super::loader::{Rebuilt, Recovery};
 use crate::log::segment::{FileKind, file_name};
 
 impl Recovery<'_> {
-    /// For a segment that was scanned from its start and whose files could not be written.
+    /// Keeps the indexes of a fully scanned segment in memory after writing them has failed.
     pub(in crate::log) fn keep_in_memory(
         &mut self,
         rebuilt: &mut Rebuilt,
@@ -31,7 +30,7 @@ impl Recovery<'_> {
         }
         let snapshot = file_name(rebuilt.log_end, FileKind::Snapshot);
         if self.names.contains(&snapshot) {
-            // Removes it if the failed write has torn it.
+            // Loading deletes the snapshot if the failed write has torn it.
             self.load_snapshot(rebuilt.log_end)?;
         } else {
             self.env.files.remove_if_there(&self.directory.join(snapshot))?;

@@ -1,8 +1,10 @@
-//! A recovery that begins in the midst of a segment: at the newest producer snapshot that the recovery point has reached, be it an
-//! interim one (`interim`) or that of a clean stop.
+//! Starts recovery in the middle of a segment, at the newest producer snapshot at or below the
+//! recovery point. That is an interim snapshot (`write::interim_snapshot`) or the one from a clean
+//! shutdown.
 //!
-//! Batches, epochs and aborted transactions below the recovery point were synced. The indexes were not: their sound beginnings are
-//! kept, and the rest up to the snapshot is made of the batches' headers. If anything does not fit, the whole segment is scanned.
+//! Batches, leader epochs and aborted transactions below the recovery point were synced, but the
+//! offset and time indexes were not. Their valid prefixes are kept, and the rest up to the snapshot
+//! is rebuilt from batch headers. On any inconsistency the whole segment is scanned.
 
 use std::io;
 use std::sync::Arc;
@@ -20,11 +22,13 @@ use crate::log::segment::{FileKind, LargestTimestamp, Segment, txn_index};
 use crate::log::write::interim_snapshot::step_bytes;
 use crate::types::Offset;
 
-/// Most that is read of an index: all of it with the default settings. Entries behind it are made again.
+/// Maximum bytes read from an index, which covers all of it with default settings. Later entries
+/// are rebuilt.
 const KEPT_PREFIX_BYTES_MAX: usize = 3 << 20;
 
 impl Recovery<'_> {
-    /// What need not be scanned of the segment that holds the recovery point.
+    /// Restores the segment that contains the recovery point up to its newest usable snapshot, if
+    /// there is one.
     pub(in crate::log) fn resume(&mut self, all: &[FoundSegment]) -> io::Result<Option<Rebuilt>> {
         let StartMode::Unclean { recovery_point } = self.args.start else { return Ok(None) };
         let (below, above) =
@@ -34,7 +38,7 @@ impl Recovery<'_> {
         if !is_whole || found.len < step_bytes(&self.args.settings) {
             return Ok(None);
         }
-        // Not the snapshot of a roll, which knows of one batch of each producer only.
+        // Exclude the snapshot written at the next roll, which has only one batch per producer.
         let up_to = above
             .first()
             .map_or(recovery_point, |next| recovery_point.min(next.segment.base.plus(-1)));
@@ -52,7 +56,8 @@ impl Recovery<'_> {
         Ok(Some(Rebuilt { active, log_end, producers, aborted }))
     }
 
-    /// The segment as it was when it ended at `end`; `None` if its batches do not bear out the indexes, or do not end there.
+    /// Restores the segment as it was when it ended at offset `end`. Returns `None` if its batches
+    /// contradict the indexes or do not end there.
     fn index_up_to(&self, found: &FoundSegment, end: Offset) -> io::Result<Option<ActiveSegment>> {
         let base = found.segment.base;
         let KeptEntries { counts, mut offset, mut time } = KeptEntries::read(found, end)?;
@@ -96,7 +101,7 @@ impl Recovery<'_> {
     }
 }
 
-/// The beginnings of both indexes, with the last entry of each.
+/// The prefixes of both indexes that are kept, with the last entry of each.
 #[derive(Debug, Default)]
 struct KeptEntries {
     counts: EntryCounts,
@@ -105,7 +110,8 @@ struct KeptEntries {
 }
 
 impl KeptEntries {
-    /// Those below `end`. Offset entries go no further than time entries: behind the last of those, others may have been lost.
+    /// Reads the valid entries below `end`. Offset entries are kept only up to the last time entry,
+    /// since later time entries may have been lost.
     fn read(found: &FoundSegment, end: Offset) -> io::Result<Self> {
         let base = found.segment.base;
         let bytes = read_index(&found.segment, FileKind::TimeIndex)?;
@@ -122,7 +128,7 @@ impl KeptEntries {
     }
 }
 
-/// From the disk: the entries that are kept are not written again.
+/// Bypasses the page cache, because the entries that are kept are not written again.
 fn read_index(segment: &Segment, kind: FileKind) -> io::Result<Vec<u8>> {
     let file = segment.files.open(kind)?;
     bypass_cache(file.as_ref())?;

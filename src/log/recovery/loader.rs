@@ -1,9 +1,9 @@
-//! From the files of a partition to the state of its log.
+//! Builds the state of a log from the files of its partition (Kafka's `LogLoader`).
 //!
-//! After a clean stop only the end of the last segment is checked (`tail_check`). Otherwise all that
-//! lies above the recovery point is scanned (`rescan`), from the snapshot in front of it on
-//! (`resume`), and indexes, epochs, producer state and the transaction index are rebuilt. A torn
-//! tail is saved and truncated; any other damage removes nothing (`damage`).
+//! After a clean shutdown only the end of the last segment is checked (`clean_shutdown`). Otherwise
+//! everything above the recovery point is scanned (`recover_segment`), starting at the preceding
+//! snapshot (`from_snapshot`), and the indexes, leader epoch cache and producer state are rebuilt.
+//! A torn tail is saved and truncated; other corruption never removes anything (`damage`).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -29,10 +29,11 @@ use crate::log::write::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::storage::quarantine;
 use crate::types::Offset;
 
-/// Rebuilt files that are kept open for the sync at the end; with more they are synced on the way.
+/// The number of rebuilt files that may stay open for the final fsync before they are synced early.
 const UNSYNCED_FILES_MAX: usize = 16;
 
-/// A sync on the way has failed, which says more than that this log cannot be opened: the disk is not to be trusted again.
+/// An fsync failed during recovery. This affects more than one log: the disk must not be used
+/// again.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(in crate::log) struct SyncFailed(pub(in crate::log) io::Error);
@@ -43,7 +44,7 @@ impl SyncFailed {
     }
 }
 
-/// The state of a log that was opened.
+/// The result of recovery.
 #[derive(Debug)]
 pub(in crate::log) struct Loaded {
     pub(in crate::log) sealed: Vec<Arc<Segment>>,
@@ -51,14 +52,14 @@ pub(in crate::log) struct Loaded {
     pub(in crate::log) log_start: Offset,
     pub(in crate::log) log_end: Offset,
     pub(in crate::log) producers: Producers,
-    /// There is a producer snapshot at this offset.
+    /// The offset of the producer snapshot at the end of the log, if there is one.
     pub(in crate::log) snapshot_at: Option<Offset>,
     pub(in crate::log) interim: Interim,
     /// The base offset of the first damaged batch that was kept.
     pub(in crate::log) first_damaged: Option<Offset>,
 }
 
-/// One opening of one log.
+/// The working state for opening one log.
 #[derive(Debug)]
 pub(in crate::log) struct Recovery<'a> {
     pub(in crate::log) args: &'a OpenLog,
@@ -67,19 +68,19 @@ pub(in crate::log) struct Recovery<'a> {
     pub(in crate::log) names: BTreeSet<String>,
     pub(in crate::log) epochs: Epochs,
     pub(in crate::log) snapshots: SnapshotFiles,
-    /// The state at an offset, kept from one recovered segment to the next.
+    /// The producer state at an offset, carried from one recovered segment to the next.
     pub(in crate::log) carried: Option<(Offset, Producers)>,
     pub(in crate::log) unsynced: Unsynced,
     pub(in crate::log) progress: &'a dyn RecoveryProgress,
     pub(in crate::log) rules: DamageRules,
-    /// Of the segment behind the one that is being recovered.
+    /// The base offset of the segment after the one being recovered.
     pub(in crate::log) next_base: Option<Offset>,
-    /// The last segment whose `.log` was synced and then read from the disk.
+    /// The base offset of the last segment whose `.log` was synced and reread from disk.
     pub(in crate::log) read_from_disk: Option<Offset>,
     pub(in crate::log) first_damaged: Option<Offset>,
 }
 
-/// A segment and what lies beside it, as far as it has been gone through.
+/// A segment and its derived state, as far as it has been scanned.
 pub(in crate::log) struct Rebuilt {
     pub(in crate::log) active: ActiveSegment,
     pub(in crate::log) log_end: Offset,
@@ -87,11 +88,11 @@ pub(in crate::log) struct Rebuilt {
     pub(in crate::log) aborted: Vec<AbortedEntry>,
 }
 
-/// The last segment as it was found or made, and where it ends.
+/// A recovered segment and its end offset.
 pub(in crate::log) struct Ended {
     pub(in crate::log) active: ActiveSegment,
     pub(in crate::log) log_end: Offset,
-    /// Something was cut off: what follows in the log is not its continuation.
+    /// The segment was truncated, so the next one does not continue it.
     pub(in crate::log) was_cut: bool,
     /// The rebuilt indexes and producer state are in memory only: writing them was deferred, or
     /// failed on a full disk.
@@ -130,7 +131,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Does it all. Blocks.
+    /// Loads the segments, truncates a torn tail and rebuilds all derived state. Blocks.
     pub(in crate::log) fn run(&mut self) -> io::Result<Loaded> {
         self.refuse_missing_segment()?;
         let found = find_segments(&self.env.files, &self.directory, &self.names)?;
@@ -177,7 +178,7 @@ impl<'a> Recovery<'a> {
         Err(Corruption::error(file, "this segment is missing from the middle of the log"))
     }
 
-    /// Appending would give the offsets of the lost records to others.
+    /// Fails if synced records are missing, since appends would reuse their offsets.
     fn refuse_early_end(&self, log_end: Offset) -> io::Result<()> {
         if !self.rules.ends_early(log_end) {
             return Ok(());
@@ -189,16 +190,17 @@ impl<'a> Recovery<'a> {
         Err(Corruption::error(self.directory.to_path_buf(), &cause))
     }
 
-    /// Replaces a log that ends below its start offset by an empty one there.
+    /// Replaces a log that ends below its log start offset with an empty log at that offset.
     fn restart_at_log_start(
         &mut self,
         sealed: &[Arc<Segment>],
         active: &ActiveSegment,
     ) -> io::Result<Ended> {
-        // What is known of producers ends where the lost records began: their next batches would seem to leave a gap.
+        // The producer state ends before the lost records, so the next batches would appear to skip
+        // sequence numbers.
         self.snapshots.remove_all()?;
         self.carried = None;
-        // First, so that the directory is never without a segment.
+        // Create the new segment first, so that the directory always has one.
         let mut ended = self.empty_at(self.args.log_start);
         ended.active.log()?;
         self.unsynced.directories.push(self.directory.to_path_buf());
@@ -206,7 +208,8 @@ impl<'a> Recovery<'a> {
         Ok(ended)
     }
 
-    /// Removes the snapshots that nobody needs. Of the others: the one at the end of the log, and those that the stop removes.
+    /// Deletes unneeded snapshots. Returns the offset of the snapshot at the end of the log, and
+    /// the interim snapshots, which the shutdown deletes.
     fn sort_snapshots(
         &mut self,
         mut needed: BTreeSet<Offset>,
@@ -214,13 +217,13 @@ impl<'a> Recovery<'a> {
         resumed_at: Option<Offset>,
     ) -> io::Result<(Option<Offset>, Interim)> {
         let base = active.segment.base;
-        // Until the recovery point has moved on, the next recovery begins there too.
+        // Until the recovery point advances, the next recovery needs this snapshot too.
         let resumed_at = resumed_at.filter(|at| (base..*log_end).contains(at));
         needed.extend(resumed_at);
         self.snapshots.remove_stray(&needed, *log_end)?;
         let newest = self.snapshots.newest();
         let (at_end, interim_at) = match is_in_memory {
-            // Left unfinished: nothing says that its snapshot was synced.
+            // Recovery wrote no snapshot, and an existing one may not have been synced.
             true => (None, newest.filter(|at| *at > base)),
             false => (newest.filter(|at| at == log_end), resumed_at),
         };
@@ -228,17 +231,18 @@ impl<'a> Recovery<'a> {
         Ok((at_end, Interim { offsets: Vec::from_iter(interim_at), covered_bytes }))
     }
 
-    /// What must be synced because recovery wrote it.
+    /// Takes the files and directories that recovery has written and not yet synced.
     pub(in crate::log) fn take_unsynced(&mut self) -> Unsynced {
         std::mem::take(&mut self.unsynced)
     }
 
-    /// The epochs of the checkpoint and those found in batches.
+    /// The leader epochs from the checkpoint and from the scanned batches.
     pub(in crate::log) fn into_epochs(self) -> Epochs {
         self.epochs
     }
 
-    /// Goes through the segments in order, up to the end of the log: the last one, or the first that had to be cut.
+    /// Recovers the segments in order, up to the last one or the first that the next does not
+    /// continue. Returns the sealed segments and the active one.
     fn load(
         &mut self,
         found: Vec<FoundSegment>,
@@ -287,7 +291,8 @@ impl<'a> Recovery<'a> {
         Ok((sealed, None))
     }
 
-    /// Without a recovery point a log may have more files to rebuild than the process may open.
+    /// Without a recovery point, a log may have more files to rebuild than the process can keep
+    /// open.
     fn sync_if_many_are_open(&mut self) -> io::Result<()> {
         if self.unsynced.files.len() < UNSYNCED_FILES_MAX {
             return Ok(());
@@ -316,8 +321,9 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Was the segment before `next_base` (the last one, if there is none) perhaps not whole on disk? One that ends right at the
-    /// recovery point may have been the active one at that time: then what sealed it was written later.
+    /// True if the segment before `next_base` (the last segment if `None`) may have unsynced
+    /// writes. A segment that ends exactly at the recovery point may have been active then, and was
+    /// sealed later.
     fn is_dirty(&self, next_base: Option<Offset>) -> bool {
         match self.args.start {
             StartMode::Clean => false,
@@ -327,8 +333,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// False if the next segment is no continuation, because a crash has lost the last writes to
-    /// this one and kept later ones.
+    /// False if the next segment does not continue this one, because a crash lost the last writes
+    /// to this one but kept later ones.
     fn continues_at(&self, ended: &Ended, next_base: Offset) -> io::Result<bool> {
         let log_end = ended.log_end;
         if log_end == next_base || (log_end < next_base && !self.has_lost_its_end(ended, next_base))
@@ -343,21 +349,21 @@ impl<'a> Recovery<'a> {
         Err(Corruption::error(ended.active.segment.files.path(FileKind::Log), &cause))
     }
 
-    /// Compaction leaves gaps between segments on purpose. Its output is on disk before it replaces
-    /// anything, and lies below the recovery point or the cleaner's checkpoint. A gap below the log
-    /// start offset has lost nothing.
+    /// Compaction leaves legitimate gaps between segments. Its output is synced before it replaces
+    /// anything, and is below the recovery point or the cleaner checkpoint. A gap below the log
+    /// start offset loses nothing.
     fn has_lost_its_end(&self, ended: &Ended, next_base: Offset) -> bool {
         let StartMode::Unclean { recovery_point } = self.args.start else { return false };
         ended.was_cut || (next_base > recovery_point && self.rules.is_unexplained_gap(next_base))
     }
 
-    /// A killed broker leaves the space allocated that it had reserved behind the last batch.
+    /// A killed broker leaves its preallocated space after the last batch.
     fn release_preallocated(&self, active: &ActiveSegment) {
         if self.args.start != StartMode::Clean
             && let Err(error) = active.release_earlier_reserve()
         {
             let directory = self.directory.display();
-            tracing::warn!(%directory, %error, "releasing preallocated space failed; it stays allocated");
+            tracing::warn!(%directory, %error, "failed to release preallocated space");
         }
     }
 
@@ -366,7 +372,7 @@ impl<'a> Recovery<'a> {
         Ended { active, log_end: base, was_cut: false, is_in_memory: false }
     }
 
-    /// The last segment after a clean stop.
+    /// Loads the last segment after a clean shutdown.
     fn look_at_end(&mut self, found: &FoundSegment, sealed: &[Arc<Segment>]) -> io::Result<Ended> {
         let checked = check_tail(found)?.and_then(|check| {
             let synced_to = self.rules.synced_to();
@@ -382,7 +388,7 @@ impl<'a> Recovery<'a> {
             Ok(check) => check,
             Err(reason) => {
                 let base = found.segment.base;
-                tracing::warn!(directory = %self.directory.display(), %base, reason, "scanning the last segment");
+                tracing::warn!(directory = %self.directory.display(), %base, reason, "inconsistent files after a clean shutdown; scanning the last segment and rebuilding its indexes");
                 return self.rebuild(found, sealed);
             }
         };
@@ -407,7 +413,7 @@ impl<'a> Recovery<'a> {
         ActiveSegment::new(segment, state, &self.args.settings, self.env.random.next_u64())
     }
 
-    /// Scans a segment from its start and makes everything beside it anew.
+    /// Scans a whole segment and rewrites its indexes and snapshot.
     fn rebuild(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Ended> {
         let rebuilt = self.scan_whole(found, before)?;
         self.write_anew(rebuilt, found.len)
@@ -425,9 +431,10 @@ impl<'a> Recovery<'a> {
         Ok(rebuilt)
     }
 
-    /// Writes all that lies beside a segment that was found with `len` bytes and scanned from its start.
+    /// Writes the indexes and snapshot of a fully scanned segment whose original length was `len`.
     fn write_anew(&mut self, mut rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
-        // Below the recovery point all indexes are trusted; of the segment that holds it, the transaction index (`resume`).
+        // Later recoveries trust all indexes below the recovery point, and the transaction index of
+        // the segment that contains it (`from_snapshot`).
         let written = if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
             self.write_beside_in_order(&mut rebuilt)
         } else {
@@ -442,7 +449,7 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Scans a segment from where `resume` has left it.
+    /// Scans the rest of a segment that was restored from a snapshot.
     fn go_on(
         &mut self,
         mut rebuilt: Rebuilt,
@@ -451,7 +458,7 @@ impl<'a> Recovery<'a> {
     ) -> io::Result<Ended> {
         let resumed_at = rebuilt.log_end;
         self.scan_rest(&mut rebuilt, found.len)?;
-        // A lost transaction index may have had entries for what was not scanned.
+        // A lost transaction index may have had entries for the part that was not scanned.
         if found.has_transaction_index || rebuilt.aborted.is_empty() {
             let written = if found.has_transaction_index {
                 self.write_aborted(&rebuilt)
@@ -461,7 +468,7 @@ impl<'a> Recovery<'a> {
                 Ok(())
             };
             match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
-                // Only a scan of the whole segment gives indexes that need no file.
+                // Only a scan of the whole segment produces indexes that need no files.
                 Err(error) if is_no_room(&error) => {}
                 written => return written.map(|()| self.finish(rebuilt, found.len)),
             }
@@ -476,7 +483,7 @@ impl<'a> Recovery<'a> {
         self.snapshots.write(rebuilt.log_end, &rebuilt.producers, &mut self.unsynced)
     }
 
-    /// Ends the recovery of a scanned segment, which was found with `len` bytes.
+    /// Completes the recovery of a scanned segment whose original length was `len`.
     fn finish(&mut self, rebuilt: Rebuilt, len: u64) -> Ended {
         let Rebuilt { active, log_end, producers, .. } = rebuilt;
         self.unsynced.directories.push(self.directory.to_path_buf());
@@ -485,8 +492,9 @@ impl<'a> Recovery<'a> {
         Ended { was_cut: active.position < len, active, log_end, is_in_memory: false }
     }
 
-    /// Time and transaction index of a segment that the next recovery may trust. Until both are on disk it has no offset index, which
-    /// has it rebuilt, by Kafka too; an offset index that is half made only slows readers down.
+    /// Writes and syncs the time and transaction indexes of a segment that the next recovery may
+    /// trust. Until then the segment has no offset index, which makes both Highwater and Kafka
+    /// rebuild it. A partial offset index only slows readers down.
     fn write_beside_in_order(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
         self.env
             .files
@@ -503,7 +511,8 @@ impl<'a> Recovery<'a> {
         if aborted.is_empty() && !producers.have_seen_markers() {
             self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
         } else {
-            // Never emptied first: after a crash right here, the entries below the recovery point are trusted.
+            // Never truncate first: after a crash here, the entries below the recovery point are
+            // trusted.
             let file = files.open_or_create(FileKind::TransactionIndex)?;
             let entries: Vec<u8> = aborted.iter().flat_map(AbortedEntry::encode).collect();
             file.write_all_at(&entries, 0)?;
@@ -514,14 +523,15 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Moves the batches of these segments out of the log and removes their indexes. The newest
-    /// goes first, and its `.log` last, so that a crash leaves nothing that looks like a lost segment.
+    /// Quarantines the `.log` files of these segments and deletes their indexes. The newest segment
+    /// goes first, and its `.log` last, so that a crash leaves nothing that looks like a lost
+    /// segment.
     fn drop_segments<'s>(
         &mut self,
         dropped: impl DoubleEndedIterator<Item = &'s Arc<Segment>>,
     ) -> io::Result<()> {
         for segment in dropped.rev() {
-            tracing::warn!(directory = %self.directory.display(), base = %segment.base, "the segment is dropped");
+            tracing::warn!(directory = %self.directory.display(), base = %segment.base, "removing a segment that follows lost records or is below the log start offset; its .log file is quarantined");
             for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
                 self.env.files.remove_if_there(&segment.files.path(kind))?;
             }

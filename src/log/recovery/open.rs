@@ -1,4 +1,5 @@
-//! Opening a log: what the directory holds, what must be recovered, and the state that comes out of it.
+//! The entry point for opening a log: finds or creates the directory, runs recovery and assembles
+//! the [`Log`].
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,51 +27,50 @@ use crate::log::write::log::Log;
 use crate::log::write::unsynced::Unsynced;
 use crate::types::{LeaderEpoch, Offset, TopicId};
 
-/// How the last life of the log ended.
+/// How the previous run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartMode {
-    /// Stopped cleanly: nothing is scanned.
+    /// Clean shutdown: nothing is scanned.
     Clean,
-    /// Not stopped cleanly: everything from the recovery point on is scanned.
+    /// Crash: everything from the recovery point on is scanned.
     Unclean {
         /// First offset not known to be synced.
         recovery_point: Offset,
     },
 }
 
-/// What is known of where a log starts.
+/// The state of the log directory's `log-start-offset-checkpoint`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStartCheckpoint {
-    /// The checkpoint was read. It may lack what was deleted in the last minute of a Kafka that was killed.
+    /// The checkpoint was read. After Kafka was killed it may lack the deletions of the last
+    /// minute.
     Read,
-    /// There is no such file, although the directory is not new.
+    /// The file is missing although the directory is not new.
     Lost,
 }
 
-/// What opening a log needs.
+/// The arguments for opening a log.
 #[derive(Clone, Debug)]
 pub struct OpenLog {
-    /// Clock, random numbers, files.
     pub env: Env,
     /// Directory of the partition; created if missing.
     pub directory: PathBuf,
-    /// Goes into `partition.metadata`.
+    /// Written to `partition.metadata`.
     pub topic_id: TopicId,
-    /// Of the leader, as far as it is known: a new log has it on disk before its first append asks for it.
+    /// The current leader epoch, if known. A new log checkpoints it at once, so that the first
+    /// append need not.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The settings in force.
     pub settings: Arc<TopicSettings>,
-    /// Memory for the newest bytes; one pool for all logs of a broker.
+    /// Memory for the tail cache; one pool for all logs of a broker.
     pub tail_pool: Arc<TailPool>,
-    /// Producers idle for longer are forgotten.
+    /// The state of producers that are idle for longer is dropped.
     pub producer_id_expiration_ms: i64,
-    /// How the last life ended.
     pub start: StartMode,
-    /// From the log-start checkpoint; the log starts higher up if its segments or its epochs say so.
+    /// The checkpointed log start offset. Recovery raises it if the segments or leader epochs start
+    /// later.
     pub log_start: Offset,
-    /// Whether that was there.
     pub log_start_checkpoint: LogStartCheckpoint,
-    /// From the cleaner's checkpoint: below it there are gaps on purpose, whatever the policy is by now.
+    /// The cleaner checkpoint. Gaps below it are legitimate, whatever the cleanup policy is now.
     pub cleaned_to: Offset,
 }
 
@@ -82,7 +82,7 @@ impl OpenError {
             Err(error) => error,
         };
         match error.downcast() {
-            // The next attempt reads the disk again and writes everything again.
+            // Retriable: the next attempt rereads the disk and rewrites everything.
             Ok(SyncFailed(source)) if is_no_room(&source) => Self::Io { directory, source },
             Ok(SyncFailed(source)) => Self::Sync { directory, source },
             Err(source) => Self::Io { directory, source },
@@ -91,18 +91,18 @@ impl OpenError {
 }
 
 impl Log {
-    /// Opens the log in a directory, recovering it as `args.start` says. Blocks. A new log gets its directory and an
-    /// empty first segment here.
+    /// Opens the log in a directory and recovers it according to `args.start`. For a new log,
+    /// creates the directory and an empty first segment. Blocks.
     pub fn open(args: OpenLog) -> Result<Self, OpenError> {
         Self::open_watched(args, &Unwatched)
     }
 
-    /// As [`Log::open`]; `progress` hears how far a recovery is.
+    /// As [`Log::open`], and reports the progress of recovery to `progress`.
     pub fn open_watched(args: OpenLog, progress: &dyn RecoveryProgress) -> Result<Self, OpenError> {
         Self::open_checked(args, Evidence::NONE, progress)
     }
 
-    /// As [`Log::open_watched`], and also refuses a log that contradicts `evidence`.
+    /// As [`Log::open_with_progress`], and also fails if the log contradicts `evidence`.
     pub(crate) fn open_checked(
         args: OpenLog,
         evidence: Evidence,
@@ -120,7 +120,7 @@ impl Log {
         let loaded = recovery.run().map_err(|error| OpenError::of(error, &args.directory))?;
         let log_end = loaded.log_end;
         let unsynced = recovery.take_unsynced();
-        // The epoch that a new log was made with begins where nothing is yet.
+        // The initial epoch of a new log starts at the log end offset, and must not be truncated.
         let cut = |epochs: &Epochs| match found.is_new {
             true => epochs.clone(),
             false => epochs.cut(loaded.log_start, log_end),
@@ -131,11 +131,12 @@ impl Log {
             StartMode::Unclean { recovery_point } => recovery_point.min(log_end),
         };
         let rewrite_epochs = epochs != saved_epochs && recovery_point < log_end;
-        // What only lies outside the log need not be taken out of the file.
+        // Entries that are merely outside the log are no reason to rewrite the checkpoint.
         let saved_epochs = Arc::new(cut(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
         log.has_metadata = found.has_metadata;
-        // One that an earlier life made and never wrote to is no older for the disk.
+        // A directory that a previous run created but never wrote to may not have been synced;
+        // treat it as new.
         log.directory_is_new = found.is_new || saved_epochs.entries().is_empty();
         log.recovery_point = recovery_point;
         if log.unsynced.is_empty() {
@@ -145,8 +146,9 @@ impl Log {
         let directory = log.directory.to_path_buf();
         log.mend_metadata().map_err(|source| OpenError::Io { directory, source })?;
         if rewrite_epochs {
-            // Found above the recovery point, which moves on: the next recovery may not look at those batches again.
-            // On a full disk the next leader epoch or the stop writes them.
+            // These epochs were found above the recovery point, and once it advances the next
+            // recovery will not scan those batches. On a full disk they are written with the next
+            // leader epoch or at shutdown.
             if let Err(source) = log.save_epochs()
                 && !is_no_room(&source)
             {
@@ -154,7 +156,8 @@ impl Log {
             }
         }
         if log.has_grown_a_step() {
-            // In the place of recovery's own: producers may not have resent their batches before the next crash.
+            // Replace recovery's snapshot with one that has all recent batches: producers may not
+            // have retried theirs before the next crash.
             log.take_interim_snapshot();
         }
         log.publish();
@@ -170,7 +173,7 @@ impl Log {
     ) -> Self {
         let active = Arc::clone(&loaded.active.segment);
         let bases = loaded.sealed.iter().chain([&active]).map(|segment| segment.base);
-        assert!(bases.is_sorted_by(|a, b| a < b), "each segment begins behind the one before it");
+        assert!(bases.is_sorted_by(|a, b| a < b), "segment base offsets must increase");
         let segments = Arc::new(SegmentList::new(loaded.sealed, active));
         let tail = TailWriter::new(args.tail_pool);
         Self {
@@ -213,7 +216,7 @@ impl Log {
     }
 }
 
-/// An active segment at `base` without files.
+/// Creates an empty active segment at `base_offset`, without files.
 pub(in crate::log) fn unborn_segment(
     args: &OpenLog,
     directory: &Arc<Path>,
@@ -231,10 +234,11 @@ fn read_epochs(files: &dyn FileSystem, directory: &Path) -> Result<Epochs, OpenE
     let io = |source| OpenError::Io { directory: directory.to_owned(), source };
     let Some(bytes) = files.read(&file).map_err(io)? else { return Ok(Epochs::default()) };
     leader_epochs::decode(&bytes).map(Epochs::new).or_else(|damage| {
-        tracing::warn!(file = %file.display(), %damage, "a damaged checkpoint of leader epochs counts as lost");
-        // Kafka takes the whole log directory offline for one, and starts without.
+        tracing::warn!(file = %file.display(), %damage, "corrupt leader epoch checkpoint; rebuilding the leader epoch cache from the log");
+        // Kafka takes the whole log directory offline for a corrupt checkpoint, but starts without
+        // one.
         if let Err(error) = files.remove_file(&file) {
-            tracing::warn!(file = %file.display(), %error, "the damaged checkpoint stays");
+            tracing::warn!(file = %file.display(), %error, "failed to delete the corrupt leader epoch checkpoint");
         }
         Ok(Epochs::default())
     })

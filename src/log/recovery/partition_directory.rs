@@ -1,9 +1,11 @@
-//! The directory of one partition, and the file in it that says which topic it is of (Kafka's `PartitionMetadataFile`).
+//! Creates and identifies the directory of a partition, through its `partition.metadata` file
+//! (Kafka's `PartitionMetadataFile`).
 //!
-//! A Kafka that starts sets a directory without `partition.metadata` aside as a stray, records or not, and one with a malformed
-//! file keeps it from starting at all. So a new directory gets its name only once that file is in it: a process that is killed
-//! meanwhile leaves a `-delete` directory, which every start removes. What a killed Kafka or a power cut has left without the
-//! file, or with a torn one, gets it when the log is opened.
+//! At startup Kafka treats a directory without that file as a stray, even if it has records, and
+//! refuses to start if the file is malformed. So a new directory is renamed to its final name only
+//! once it contains the file; a crash before that leaves a `-delete` directory, which every startup
+//! removes. If a killed Kafka or a power failure has left the file missing or torn, it is rewritten
+//! when the log is opened.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -26,17 +28,17 @@ pub(crate) fn topic_id_in(files: &dyn FileSystem, directory: &Path) -> io::Resul
     Ok(bytes.and_then(|bytes| partition_metadata::decode(&bytes).ok()))
 }
 
-/// A directory as opening found or made it.
+/// A partition directory that was found or created.
 pub(in crate::log) struct PartitionDirectory {
     /// Names of the files in it.
     pub(in crate::log) names: BTreeSet<String>,
     pub(in crate::log) is_new: bool,
-    /// It says that it is of this topic.
+    /// Its `partition.metadata` exists and has this topic's id.
     pub(in crate::log) has_metadata: bool,
 }
 
 impl PartitionDirectory {
-    /// Makes the directory if it is not there. One of another topic is refused.
+    /// Creates the directory if it is missing. Fails if it belongs to another topic.
     pub(in crate::log) fn find_or_make(args: &OpenLog) -> Result<Self, OpenError> {
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         match args.env.files.list(&args.directory) {
@@ -56,19 +58,19 @@ impl PartitionDirectory {
 }
 
 impl Log {
-    /// Writes the file that says whose the directory is, where that is missing. A disk without room keeps nobody from reading:
-    /// the first append tries again.
+    /// Writes a missing `partition.metadata`. A full disk must not prevent reads, so in that case
+    /// the first append retries.
     pub(in crate::log) fn mend_metadata(&mut self) -> io::Result<()> {
         if self.has_metadata {
             return Ok(());
         }
         match self.write_metadata() {
             Ok(()) => {
-                tracing::warn!(directory = %self.directory.display(), "partition.metadata is written anew: Kafka would have set the partition aside");
+                tracing::warn!(directory = %self.directory.display(), "rewrote a missing or corrupt partition.metadata; Kafka would have treated the partition as a stray");
                 Ok(())
             }
             Err(error) if is_no_room(&error) => {
-                tracing::warn!(directory = %self.directory.display(), %error, "no room for partition.metadata");
+                tracing::warn!(directory = %self.directory.display(), %error, "failed to write partition.metadata: out of disk space or file descriptors; the first append will retry");
                 Ok(())
             }
             Err(error) => Err(error),
@@ -83,7 +85,7 @@ impl Log {
     }
 }
 
-/// A directory in the place of a segment's file is damage: nothing is read or written around it.
+/// Returns the names of the entries. A directory with the name of a segment file is corruption.
 fn names_of_files(args: &OpenLog, entries: Vec<DirEntry>) -> Result<BTreeSet<String>, OpenError> {
     let is_no_file =
         |entry: &&DirEntry| entry.kind == EntryKind::Directory && base_of(&entry.name).is_some();
@@ -94,20 +96,20 @@ fn names_of_files(args: &OpenLog, entries: Vec<DirEntry>) -> Result<BTreeSet<Str
     Ok(entries.into_iter().map(|entry| entry.name).collect())
 }
 
-/// Under a name that nobody serves, until it is complete.
+/// Builds the directory under a temporary name, then renames it.
 fn make(args: &OpenLog) -> io::Result<()> {
     let files = args.env.files.as_ref();
     let making = name_while_made(&args.directory, args.env.random.uuid());
     let made = fill(files, &making, args).and_then(|()| files.rename(&making, &args.directory));
     if made.is_err() {
-        // What failed is told; the next start removes what cannot be removed now.
+        // The original error is returned; the next startup removes what is left.
         let _ = files.remove_dir_all(&making);
     }
     made
 }
 
-/// Before the first record of a partition stand this, the rename and the sync of the directory above: a disk has to finish two things
-/// one after the other, where each file and name on its own would make it four.
+/// Writes all files first and syncs them together. With the sync of the parent directory, the first
+/// append then waits for two sequential disk flushes instead of four.
 fn fill(files: &dyn FileSystem, making: &Path, args: &OpenLog) -> io::Result<()> {
     files.create_dir_all(making)?;
     let mut contents = vec![(PARTITION_METADATA, partition_metadata::encode(args.topic_id))];
@@ -122,7 +124,7 @@ fn fill(files: &dyn FileSystem, making: &Path, args: &OpenLog) -> io::Result<()>
         Ok(file)
     };
     let written = contents.iter().map(write).collect::<io::Result<Vec<_>>>()?;
-    // As in Kafka a log always has a segment, so a directory without one has been emptied.
+    // As in Kafka, a log always has a segment, so a directory without one has lost files.
     create_empty_segment(files, making, args.log_start)?;
     written.iter().try_for_each(|file| file.sync())?;
     files.sync_dir(making)
@@ -137,7 +139,7 @@ pub(crate) fn create_empty_segment(
     files.open(&directory.join(file_name(base, FileKind::Log)), OpenMode::CreateOrKeep).map(drop)
 }
 
-/// Base offset and path of each `.log` file in a partition directory, in order. Blocks.
+/// Returns the base offset and path of each `.log` file in a partition directory, in order. Blocks.
 pub(crate) fn segment_bases(
     files: &dyn FileSystem,
     directory: &Path,
@@ -151,8 +153,8 @@ pub(crate) fn segment_bases(
     Ok(segments)
 }
 
-/// Removes the files of a log and nothing else. `partition.metadata` goes last, so that the
-/// remains of an interrupted removal are not taken for the log of another topic. Blocks.
+/// Deletes the files of a log and nothing else. `partition.metadata` is deleted last, so that the
+/// remains of an interrupted deletion are not mistaken for another topic's log. Blocks.
 pub(crate) fn remove_log_files(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
     for entry in files.list(directory)? {
         if base_of(&entry.name).is_some() || entry.name == LEADER_EPOCHS {
@@ -167,12 +169,13 @@ fn name_while_made(directory: &Path, id: Uuid) -> PathBuf {
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
     match DirectoryName::parse(&name).partition() {
         Some(partition) => directory.with_file_name(deleted_name(&partition, id)),
-        // Nobody looks for partitions beside a directory of any other name.
+        // With any other name the parent is not a log directory, and is never scanned for
+        // partitions.
         None => directory.with_file_name(format!("{name}.{id}-delete")),
     }
 }
 
-/// Is there a `partition.metadata`? It must name this topic; an unreadable one counts as missing.
+/// True if `partition.metadata` exists and is valid. Fails if it has another topic's id.
 fn names_topic(args: &OpenLog) -> Result<bool, OpenError> {
     let file = args.directory.join(PARTITION_METADATA);
     let io = |source| OpenError::Io { directory: args.directory.clone(), source };
@@ -181,7 +184,7 @@ fn names_topic(args: &OpenLog) -> Result<bool, OpenError> {
         Ok(id) if id == args.topic_id => Ok(true),
         Ok(found) => Err(OpenError::OtherTopic { directory: args.directory.clone(), found }),
         Err(damage) => {
-            tracing::warn!(file = %file.display(), %damage, "a damaged partition.metadata counts as missing");
+            tracing::warn!(file = %file.display(), %damage, "corrupt partition.metadata; treating it as missing");
             Ok(false)
         }
     }

@@ -1,18 +1,18 @@
-//! How far the recovery of a log is, for whoever waits for it.
+//! Progress reporting for log recovery.
 
 use std::fmt::Debug;
 
-/// Hears of a recovery while it goes on.
+/// Receives the progress of a recovery.
 pub trait RecoveryProgress: Debug {
-    /// So many segments, of so many bytes together, may not be whole on disk and are about to be scanned.
+    /// Recovery is about to scan this many segments, with this many bytes in total.
     fn begins(&self, segments: usize, bytes: u64);
-    /// Bytes of them have been scanned.
+    /// This many more bytes have been scanned.
     fn scanned(&self, bytes: u64);
-    /// One of them has been scanned and what lies beside it was written.
+    /// One segment has been recovered.
     fn segment_done(&self);
 }
 
-/// Nobody waits.
+/// Discards all progress reports.
 #[derive(Debug)]
 pub(in crate::log) struct Unwatched;
 

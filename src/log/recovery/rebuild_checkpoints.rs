@@ -1,8 +1,10 @@
-//! Two things that a directory may have lost and that the rest of it still tells: leader epochs, and where the log starts.
+//! Rebuilds a lost leader epoch cache or log start offset from the rest of the partition directory.
 //!
-//! Kafka serves deleted records again when the entry of a log in `log-start-offset-checkpoint` is missing or old, as it is for up to a
-//! minute after DeleteRecords. But it cuts the epochs at once. A first epoch that begins in the midst of its own batches therefore
-//! says where the log starts; and lost epochs must be made anew from all batches, since a list begun later would look the same.
+//! Kafka serves deleted records again when a log's entry in `log-start-offset-checkpoint` is
+//! missing or stale, as it is for up to a minute after DeleteRecords. But it truncates the leader
+//! epoch cache at once, so a first epoch that starts in the middle of its own batches reveals the
+//! log start offset. For the same reason a lost cache must be rebuilt from all batches: one that
+//! started later would look like a deletion.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use crate::log::segment::Segment;
 use crate::log::segment::active::ActiveSegment;
 use crate::types::{LeaderEpoch, Offset};
 
-/// The segments of a log in order, each with the bytes of its whole batches.
+/// The segments of a log in order, each with the length of its complete batches.
 pub(in crate::log) struct Stored<'s>(Vec<(&'s Segment, u64)>);
 
 impl<'s> Stored<'s> {
@@ -27,7 +29,8 @@ impl<'s> Stored<'s> {
         self.0.iter().copied()
     }
 
-    /// The epochs that the batches name. Goes through the last segment and those in which the epoch changes. Blocks.
+    /// Rebuilds the leader epoch cache from batch headers. Scans only the last segment and those in
+    /// which the epoch changes. Blocks.
     pub(in crate::log) fn epochs(&self) -> io::Result<Epochs> {
         let mut filled = Vec::new();
         for &(segment, len) in self.0.iter().filter(|(_, len)| *len > 0) {
@@ -49,7 +52,8 @@ impl<'s> Stored<'s> {
         Ok(epochs)
     }
 
-    /// The epoch of the last batch that begins below `offset`, if `offset` lies inside of its segment or at the end of the log.
+    /// Returns the epoch of the last batch that starts below `offset`, if `offset` is inside that
+    /// batch's segment or at the end of the log.
     fn epoch_before(&self, offset: Offset) -> io::Result<Option<LeaderEpoch>> {
         let holding = self.0.iter().rfind(|(segment, _)| segment.base <= offset);
         let Some(&(segment, len)) = holding.filter(|(_, len)| *len > 0) else { return Ok(None) };
@@ -63,7 +67,8 @@ impl<'s> Stored<'s> {
 }
 
 impl Recovery<'_> {
-    /// Where the log starts: at `known`, unless its epochs were cut higher up. Reads only if they begin higher up.
+    /// Returns the log start offset: `known`, unless the leader epoch cache was truncated to a
+    /// higher offset. Reads the log only if the cache starts higher.
     pub(in crate::log) fn log_start(
         &self,
         stored: &Stored<'_>,
@@ -71,8 +76,9 @@ impl Recovery<'_> {
         log_end: Offset,
     ) -> io::Result<Offset> {
         let Some(first) = self.epochs.entries().first() else { return Ok(known) };
-        // Kafka begins lost epochs at the base of a segment, which the cleaner may have joined to the one before: there a checkpoint
-        // is believed rather than the epochs.
+        // After losing its cache, Kafka starts a new one at a segment's base offset, and the
+        // cleaner may since have merged that segment into the previous one. In the cleaned range
+        // the checkpoint therefore takes precedence.
         let in_doubt_to = match self.args.log_start_checkpoint {
             LogStartCheckpoint::Read => known.max(self.args.cleaned_to),
             LogStartCheckpoint::Lost => known,
@@ -84,8 +90,8 @@ impl Recovery<'_> {
             return Ok(known);
         }
         tracing::warn!(
-            directory = %self.directory.display(), log_start = %first.start,
-            "the checkpoint of log starts misses a deletion, the log starts where its first epoch does"
+            directory = %self.directory.display(), log_start_offset = %first.start,
+            "log-start-offset-checkpoint is missing a deletion; taking the log start offset from the leader epoch cache"
         );
         Ok(first.start)
     }

@@ -1,4 +1,5 @@
-//! Producer state while a log is opened: from a snapshot and the batches behind it.
+//! Rebuilds producer state during recovery, from the newest valid snapshot and the batches after it
+//! (Kafka's `UnifiedLog.rebuildProducerState`).
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use crate::log::segment::Segment;
 use crate::types::Offset;
 
 impl Recovery<'_> {
-    /// The state where a segment begins.
+    /// Returns the producer state at the base offset of a segment.
     pub(in crate::log) fn producers_at_base(
         &mut self,
         base: Offset,
@@ -26,7 +27,7 @@ impl Recovery<'_> {
         )
     }
 
-    /// The state at the end of the log.
+    /// Returns the producer state at the log end offset.
     pub(in crate::log) fn producers_at(
         &mut self,
         log_end: Offset,
@@ -38,12 +39,14 @@ impl Recovery<'_> {
         self.load_producers(log_end, stored.iter())
     }
 
-    /// The offset of the newest good snapshot at or below `at`, and those of its producers that have not expired.
+    /// Loads the newest valid snapshot at or below `at`; returns its offset and its unexpired
+    /// producers.
     pub(in crate::log) fn load_snapshot(&mut self, at: Offset) -> io::Result<(Offset, Producers)> {
         self.snapshots.load(at, self.env.clock.wall(), self.args.producer_id_expiration_ms)
     }
 
-    /// The newest good snapshot at or below `at`, and from there on the batches in `segments`.
+    /// Loads the newest valid snapshot at or below `at`, and replays the batches in `segments` from
+    /// there.
     fn load_producers<'s>(
         &mut self,
         at: Offset,
@@ -58,7 +61,7 @@ impl Recovery<'_> {
     }
 }
 
-/// Applies the batches of a segment within `from..to`; the offset behind the last one.
+/// Applies the batches of a segment within `from..to`; returns the offset after the last one.
 fn replay(
     segment: &Segment,
     len: u64,

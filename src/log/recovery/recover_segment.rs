@@ -1,5 +1,6 @@
-//! Recovery's scan of one segment: reads from the disk what may be unsynced, applies every valid
-//! batch, and at an invalid one truncates, continues or gives up as `damage` decides.
+//! Scans one segment during recovery (Kafka's `LogSegment.recover`). Rereads from disk what may be
+//! unsynced and applies every valid batch. At an invalid one, `damage` decides whether to truncate,
+//! continue or fail.
 
 use std::io;
 use std::sync::Arc;
@@ -19,26 +20,27 @@ use crate::log::write::unsynced::sync_or_drop_cache;
 use crate::storage::quarantine;
 use crate::types::{Offset, Timestamp};
 
-/// A whole batch whose offsets no index of its segment can name. The cleaner of Kafka before 2.0 made such segments (KAFKA-6264).
+/// A valid batch whose offset is too far from the segment's base offset to be indexed. Kafka's
+/// cleaner wrote such segments before 2.0 (KAFKA-6264).
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the segment {base} holds the offset {last}, which its indexes cannot name: a cleaner before Kafka 2.0 put too much into one \
-     segment. Start Apache Kafka once on this directory: it splits such segments when it recovers them"
+    "offset overflow: segment {base} contains offset {last}, which is too far from its base offset to be indexed; Kafka's cleaner wrote such \
+     segments before 2.0. Start Apache Kafka once on this directory: it splits such segments when it recovers them"
 )]
 struct OffsetOverflow {
     base: Offset,
     last: Offset,
 }
 
-/// Makes the next reads of `file` show the disk. After a failed sync Linux keeps the pages that it
-/// could not write, marks them clean, and reports no error to a later descriptor.
+/// Makes the next reads of `file` come from the disk. After a failed fsync Linux keeps the pages
+/// that it could not write, marks them clean, and reports no error on a later descriptor.
 pub(in crate::log) fn bypass_cache(file: &dyn File) -> io::Result<()> {
     sync_or_drop_cache(file).map_err(SyncFailed::wrap)?;
     file.drop_cache()
 }
 
 impl Recovery<'_> {
-    /// Scans what is left of a segment of `len` bytes, and truncates a torn tail.
+    /// Scans the rest of a segment of `len` bytes, and truncates a torn tail.
     pub(in crate::log) fn scan_rest(&mut self, so_far: &mut Rebuilt, len: u64) -> io::Result<()> {
         let segment = Arc::clone(&so_far.active.segment);
         let log = segment.files.open(FileKind::Log)?;
@@ -59,7 +61,7 @@ impl Recovery<'_> {
             let last = header.last_offset();
             tracing::error!(
                 file = %file.display(), position, first_offset = %log_end, last_offset = %last, defect,
-                "damaged batch is kept and served as stored, and so are the batches behind it; \
+                "damaged batch is kept and served as stored, and so are the batches after it; \
                  `highwater repair` removes it"
             );
             self.keep_damaged(so_far, &header)?;
@@ -67,7 +69,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Applies batches up to the end of the file, or up to an invalid one: then what is wrong.
+    /// Applies batches up to the end of the file or the first invalid batch, and returns that
+    /// batch's defect.
     fn scan_valid(
         &mut self,
         so_far: &mut Rebuilt,
@@ -100,7 +103,7 @@ impl Recovery<'_> {
         so_far.log_end >= recovery_point && self.read_from_disk != Some(so_far.active.segment.base)
     }
 
-    /// Index entries, leader epoch and producer state of one valid batch.
+    /// Updates the indexes, leader epoch cache and producer state for one valid batch.
     fn apply(&mut self, so_far: &mut Rebuilt, batch: &StoredBatch<'_>) -> io::Result<()> {
         let size = batch.bytes().len() as u64;
         let (last_offset, max_timestamp) = (batch.last_offset(), batch.max_timestamp());
@@ -114,8 +117,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// The producer's sequence continues, as it does when no recovery reads the batch. Its
-    /// timestamp is left out: a wrong one could hold up retention for ever.
+    /// Keeps a damaged batch. Its producer's sequence advances, as it would had recovery not read
+    /// the batch. Its timestamp is ignored, since a wrong one could block retention forever.
     fn keep_damaged(&mut self, so_far: &mut Rebuilt, header: &BatchHeader) -> io::Result<()> {
         let (size, last_offset) = (header.size() as u64, header.last_offset());
         self.advance(so_far, &Incoming { size, last_offset, max_timestamp: Timestamp::NONE })?;

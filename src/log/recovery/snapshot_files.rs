@@ -1,5 +1,5 @@
-//! The producer snapshot files of a partition during recovery: loading the newest valid one, writing
-//! new ones and deleting stray ones.
+//! The producer snapshot files of a partition during recovery: loading the newest valid one,
+//! writing new ones and deleting stray ones.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +14,7 @@ use crate::log::segment::{FileKind, base_of, file_name};
 use crate::log::write::unsynced::Unsynced;
 use crate::types::{Offset, Timestamp};
 
-/// The snapshot files of one partition while it is opened.
+/// The snapshot files of one partition during recovery.
 #[derive(Debug)]
 pub(in crate::log) struct SnapshotFiles {
     files: Arc<dyn FileSystem>,
@@ -24,7 +24,7 @@ pub(in crate::log) struct SnapshotFiles {
 }
 
 impl SnapshotFiles {
-    /// Those among the names in the directory of the log that `args` opens.
+    /// Selects the snapshots among the file `names` of the log that `args` opens.
     pub(in crate::log) fn among(names: &BTreeSet<String>, args: &OpenLog) -> Self {
         let is_snapshot =
             |(name, base): &(&String, Offset)| **name == file_name(*base, FileKind::Snapshot);
@@ -38,13 +38,13 @@ impl SnapshotFiles {
         }
     }
 
-    /// Where the newest one is.
+    /// The offset of the newest snapshot.
     pub(in crate::log) fn newest(&self) -> Option<Offset> {
         self.offsets.last().copied()
     }
 
-    /// The state of the newest good snapshot at or below `at`, and its offset; nothing from offset 0 on if there is none.
-    /// Damaged ones are removed.
+    /// Loads the newest valid snapshot at or below `at`, and returns its offset and state. Without
+    /// one, returns an empty state at offset 0. Corrupt snapshots are deleted.
     pub(in crate::log) fn load(
         &mut self,
         at: Offset,
@@ -58,7 +58,7 @@ impl SnapshotFiles {
             match snapshots::read_producers(file.as_ref(), &mut producers, (now, expiration_ms))? {
                 Ok(()) => return Ok((offset, producers)),
                 Err(damage) => {
-                    tracing::warn!(file = %path.display(), %damage, "a producer snapshot is removed");
+                    tracing::warn!(file = %path.display(), %damage, "deleting a corrupt producer snapshot; rebuilding producer state from an older one or from the log");
                     self.remove(offset)?;
                 }
             }
@@ -83,7 +83,8 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Removes those behind the end of the log, and those that belong to no segment, but for the newest one.
+    /// Deletes the snapshots beyond the log end offset, and those at no segment's base offset
+    /// except the newest.
     pub(in crate::log) fn remove_stray(
         &mut self,
         bases: &BTreeSet<Offset>,
@@ -97,7 +98,6 @@ impl SnapshotFiles {
         stray.into_iter().try_for_each(|offset| self.remove(offset))
     }
 
-    /// Removes every snapshot.
     pub(in crate::log) fn remove_all(&mut self) -> io::Result<()> {
         std::mem::take(&mut self.offsets).into_iter().try_for_each(|offset| self.remove(offset))
     }

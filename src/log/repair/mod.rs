@@ -1,8 +1,8 @@
-//! Finds all damage in the log of a stopped node (`survey`) and removes it on an operator's command
-//! (`rewrite`).
+//! Offline repair: finds all corruption in the log of a stopped node (`survey`), and removes it on
+//! an operator's command (`rewrite`).
 //!
-//! Lost offsets are covered by batches without records, as compaction leaves them. So the log stays
-//! contiguous, consumers skip them, and no offset is assigned twice.
+//! Lost offsets are covered by empty batches, like those that compaction leaves. The log therefore
+//! stays contiguous, consumers skip the offsets, and no offset is assigned twice.
 
 mod rewrite;
 mod survey;
@@ -18,42 +18,43 @@ use crate::types::{LeaderEpoch, Marker, Offset, ProducerId};
 
 pub(crate) use survey::survey;
 
-/// The damage in one log, and with it the plan that drops what is damaged and keeps the rest.
+/// The corruption in one log, which is also the plan that removes it and keeps the rest.
 #[derive(Clone, Debug)]
 pub(crate) struct Survey {
     directory: PathBuf,
-    /// In the order of the log.
+    /// In log order.
     pub(crate) findings: Vec<Finding>,
     /// The log end offset, before and after a repair.
     pub(crate) end: Offset,
     /// Base offsets and lengths.
     segments: Vec<(Offset, u64)>,
-    /// Segments that go entirely.
+    /// Segments that are removed entirely.
     discarded: Vec<Offset>,
 }
 
-/// One damaged or missing stretch.
+/// One corrupt or missing range.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     /// The offsets that it held.
     offsets: Range<Offset>,
-    /// Producers whose transactions were open there and may have ended in it, how is unknown.
+    /// Producers whose transactions were open there, and may have ended in it with an unknown
+    /// outcome.
     transactions_in_doubt: Vec<ProducerId>,
     segment: Offset,
     bytes: Range<u64>,
     kind: Kind,
     cause: String,
-    /// Of the batch before it.
+    /// The leader epoch of the preceding batch.
     leader_epoch: LeaderEpoch,
     /// The markers in it whose outcome is known, by offset.
     markers: Vec<(Offset, Marker)>,
-    /// The markers behind it that ended the transactions in doubt.
+    /// The later markers that ended the transactions in doubt.
     later_markers: Vec<(Offset, Marker)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// The records are intact, and this is their header.
+    /// Only the header is corrupt, and this is its corrected form.
     Header(BatchHeader),
     Invalid,
     /// No file holds these offsets.
@@ -86,7 +87,7 @@ impl fmt::Display for Finding {
 }
 
 impl Survey {
-    /// The plan that ends the log's records at the first loss instead.
+    /// Returns the plan that instead discards all records from the first loss on.
     pub(crate) fn truncating(&self) -> Self {
         let Some(at) = self.findings.iter().position(Finding::loses_records) else {
             return self.clone();
@@ -125,7 +126,7 @@ impl Survey {
         self.findings.iter().flat_map(of_one).collect()
     }
 
-    /// The offsets whose records the plan gives up.
+    /// The offsets whose records the plan discards.
     pub(crate) fn lost(&self) -> Vec<Range<Offset>> {
         let lost = self.findings.iter().filter(|finding| finding.loses_records());
         lost.map(|finding| finding.offsets.clone()).collect()

@@ -1,8 +1,8 @@
-//! Carries out the plan of a [`Survey`].
+//! Executes the plan of a [`Survey`].
 //!
-//! What is removed is saved first. A segment is replaced by a rename, after its offset index was
-//! removed so that the next start rebuilds its indexes. After a crash every segment is the old or
-//! the new one, and the same command finishes the repair.
+//! Removed bytes are quarantined first. A segment is replaced by a rename, after its offset index
+//! was deleted so that the next startup rebuilds its indexes. After a crash every segment is either
+//! the old or the new one, and the same command completes the repair.
 
 use std::io;
 use std::ops::Range;
@@ -26,8 +26,8 @@ const SEGMENT_OFFSETS_MAX: i64 = i32::MAX as i64;
 const MISSING_OFFSETS_MAX: i64 = 1024 * SEGMENT_OFFSETS_MAX;
 
 impl Survey {
-    /// Makes the whole log durable and lets the next start rebuild the indexes above
-    /// `recovery_point`, so that the recovery point may be raised to its end. Blocks.
+    /// Syncs the whole log and makes the next startup rebuild the indexes above `recovery_point`,
+    /// so that the recovery point may be raised to the log end offset. Blocks.
     pub(crate) fn sync(&self, files: &dyn FileSystem, recovery_point: Offset) -> io::Result<()> {
         let first = self.segments.partition_point(|(base, _)| *base < recovery_point);
         for (base, _) in &self.segments[first.saturating_sub(1)..] {
@@ -102,7 +102,7 @@ impl Survey {
         Ok(saved)
     }
 
-    /// Writes the `.log` at `base` under a name that a start removes, and renames it.
+    /// Writes the `.log` at `base` under a temporary name that a startup deletes, then renames it.
     fn replace(
         &self,
         files: &dyn FileSystem,
@@ -114,7 +114,7 @@ impl Survey {
         let mut output =
             Output { file: files.open(&temporary, OpenMode::CreateOrTruncate)?, len: 0 };
         if let Err(error) = write(&mut output).and_then(|()| output.file.sync()) {
-            // The next start removes it otherwise.
+            // If this fails, the next startup deletes the file.
             let _ = files.remove_file(&temporary);
             return Err(error);
         }
@@ -158,7 +158,7 @@ impl Output {
     }
 }
 
-/// The batches that cover lost `offsets`: the markers that are known, and empty ones around them.
+/// Builds the batches that cover lost `offsets`: the known markers, and empty batches around them.
 fn stand_ins(finding: &Finding, offsets: Range<Offset>, now: Timestamp) -> io::Result<Vec<u8>> {
     let (mut batches, mut next) = (Vec::new(), offsets.start);
     for (offset, marker) in finding.markers.iter().filter(|(offset, _)| offsets.contains(offset)) {
@@ -172,7 +172,7 @@ fn stand_ins(finding: &Finding, offsets: Range<Offset>, now: Timestamp) -> io::R
     Ok(batches)
 }
 
-/// Nothing for no offsets.
+/// Returns no bytes for an empty range.
 fn empty_batch(offsets: Range<Offset>, epoch: LeaderEpoch) -> io::Result<Vec<u8>> {
     if offsets.is_empty() {
         return Ok(Vec::new());

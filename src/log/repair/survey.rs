@@ -1,4 +1,4 @@
-//! Reads every batch of a log and lists what is damaged. A torn tail, which a start truncates by
+//! Reads every batch of a log and lists the corruption. A torn tail, which recovery truncates by
 //! itself, is not listed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +25,11 @@ use crate::types::{
 
 /// The size of a transaction marker.
 const MARKER_BYTES: u64 = 78;
-/// A leader epoch further above that of the batch before it was damaged with the rest of its header.
+/// A leader epoch that exceeds the previous batch's by more than this is treated as corrupt.
 const EPOCH_STEP_MAX: i32 = 1 << 16;
 
-/// Surveys the log in `directory`. Like a start it first finishes an interrupted compaction, so
-/// give it an overlay to change nothing. Blocks.
+/// Surveys the log in `directory`. Like recovery, it first completes an interrupted swap, so pass
+/// an overlay to leave the files unchanged. Blocks.
 pub(crate) fn survey(
     files: &dyn FileSystem,
     directory: &Path,
@@ -74,23 +74,24 @@ struct Surveyor<'a> {
     files: &'a dyn FileSystem,
     directory: &'a Path,
     rules: &'a DamageRules,
-    /// The bases of the offset indexes.
+    /// The base offsets of the offset indexes.
     indexes: BTreeSet<Offset>,
     /// Those of them that have no `.log`.
     orphans: BTreeSet<Offset>,
     findings: Vec<Finding>,
-    /// Which of them is the first that loses records.
+    /// The index of the first finding that loses records.
     first_loss: Option<usize>,
     log_end: Offset,
     leader_epoch: LeaderEpoch,
-    /// Producers with an open transaction, and the first of its offsets that is still there.
+    /// Producers with an open transaction, and its first offset that still exists.
     open: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
     /// Offsets were skipped inside a segment: the topic was once compacted.
     has_gaps: bool,
 }
 
 impl Surveyor<'_> {
-    /// Goes on to the segment at `base`. False if a start would drop it, after a power cut.
+    /// Advances to the segment at `base`. Returns false if recovery would drop it after a power
+    /// failure.
     fn reaches(&mut self, base: Offset) -> io::Result<bool> {
         if base < self.log_end {
             let text = format!(
@@ -122,8 +123,8 @@ impl Surveyor<'_> {
         let mut position = 0;
         while let Some((at, cause)) = self.valid_batches(&file, position..len, next_base)? {
             let bad = examine(file.as_ref(), at..len, self.log_end)?;
-            // A start may truncate synced records that are all deleted, but it may also resume from
-            // a snapshot after them and append, which turns them into damage in mid-log.
+            // Recovery may truncate synced records that are all deleted, but it may also resume
+            // from a snapshot after them and append, which turns them into damage in mid-log.
             let was_synced = self.log_end < self.rules.synced_to() && !bad.looks_unwritten;
             if !was_synced && self.rules.is_torn(&bad, self.log_end, next_base) {
                 return Ok(next_base == Some(self.log_end) && !bad.hides_valid_data());
@@ -134,7 +135,7 @@ impl Surveyor<'_> {
         Ok(true)
     }
 
-    /// Reads up to the first invalid batch: its position, and what is wrong with it.
+    /// Reads up to the first invalid batch, and returns its position and defect.
     fn valid_batches(
         &mut self,
         file: &Arc<dyn File>,
@@ -161,7 +162,7 @@ impl Surveyor<'_> {
         self.log_end = batch.last_offset().plus(1);
     }
 
-    /// Follows leader epochs and transactions.
+    /// Tracks leader epochs and transactions.
     fn follow(&mut self, header: &BatchHeader, batch: &[u8]) {
         self.leader_epoch = self.leader_epoch.max(header.partition_leader_epoch);
         let id = header.producer_id;
@@ -217,7 +218,7 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// The header of an intact batch, if its neighbours tell its offsets.
+    /// Restores the header of an intact batch, if its neighbours determine its offsets.
     fn restored(&self, intact: BatchHeader, following: Option<Offset>) -> Option<BatchHeader> {
         let step = intact.partition_leader_epoch.get().saturating_sub(self.leader_epoch.get());
         let intact = match (0..=EPOCH_STEP_MAX).contains(&step) {
@@ -234,7 +235,8 @@ impl Surveyor<'_> {
         }
     }
 
-    /// The transaction index is written before the marker, so it knows the aborts among `offsets`.
+    /// Returns the aborts among `offsets` from the transaction index, which is written before the
+    /// markers.
     fn aborts_in(
         &self,
         base: Offset,
@@ -245,17 +247,18 @@ impl Surveyor<'_> {
         let entries = aborted_index::decode(&bytes, base).unwrap_or_default();
         let lost = entries.iter().filter(|entry| offsets.contains(&entry.last_offset));
         let abort = lost.filter_map(|entry| {
-            // An abort that begins later is of another transaction.
+            // An aborted transaction that starts later is a different one.
             let (epoch, first) = *self.open.get(&entry.producer_id)?;
             let marker = marker(entry.producer_id, epoch, Outcome::Abort);
             (entry.first_offset <= first).then_some((entry.last_offset, marker))
         });
-        // Only the first of a producer ends the transaction that is open.
+        // Only a producer's first abort ends its open transaction.
         let mut seen = BTreeSet::new();
         Ok(abort.filter(|(_, marker)| seen.insert(marker.producer.id)).collect())
     }
 
-    /// A damaged marker that is no abort by the transaction index, and a commit by its own bytes.
+    /// Recognizes a corrupt marker as a commit by its own bytes; the transaction index lists no
+    /// abort for it.
     fn commit_in(&self, bytes: &[u8]) -> Option<Marker> {
         let header = BatchHeader::parse(bytes)?;
         let (epoch, _) = *self.open.get(&header.producer_id)?;
@@ -312,7 +315,7 @@ impl Surveyor<'_> {
     }
 }
 
-/// No coordinator is fenced by it.
+/// Uses coordinator epoch 0, so that the marker fences no coordinator.
 fn marker(id: ProducerId, epoch: ProducerEpoch, outcome: Outcome) -> Marker {
     let producer = ProducerIdAndEpoch { id, epoch };
     Marker { producer, outcome, coordinator_epoch: 0, version: TransactionVersion::default() }

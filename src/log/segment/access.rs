@@ -1,21 +1,22 @@
-//! Whether a look into a segment's files may wait for the disk.
+//! Blocking and non-blocking access to the files of a segment.
 
 use std::io;
 
 use crate::env::File;
 
-/// How files are asked.
+/// Whether a read may wait for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Access {
-    /// Waits for the disk where it must.
+    /// May block; must not be used on an async thread.
     Blocking,
-    /// Takes what the page cache has of files that are open, and fails with [`io::ErrorKind::WouldBlock`] where that is not
-    /// enough.
+    /// Uses only open files and the page cache, and otherwise fails with
+    /// [`io::ErrorKind::WouldBlock`].
     Cached,
 }
 
 impl Access {
-    /// Reads up to `buffer.len()` bytes, fewer only at the end of the file. What is cached must fill the buffer.
+    /// Reads up to `buffer.len()` bytes. A blocking read is short only at the end of the file; a
+    /// cached read must fill the buffer.
     pub(in crate::log) fn read(
         self,
         file: &dyn File,

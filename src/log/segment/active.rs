@@ -1,5 +1,5 @@
-//! The segment that is appended to, as its appender holds it: where it ends, how far room is reserved, what of the indexes
-//! is written.
+//! The appender's state for the active segment: its length, preallocated space, roll conditions and
+//! unwritten index entries.
 
 use std::io;
 use std::sync::Arc;
@@ -17,20 +17,22 @@ use crate::log::format::time_index;
 use crate::log::format::time_index::TimeEntry;
 use crate::types::{Offset, Timestamp};
 
-/// First reservation of disk space, made once a segment has grown to as much.
+/// The first preallocation, made once a segment has grown to this size.
 const RESERVE_BYTES_MIN: u64 = 64 << 10;
-/// Largest reservation.
+/// The largest preallocation step.
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
-/// Index entries are written when so many wait; with the default interval that is every 4 MiB of log.
+/// Index entries are written once this many are pending: every 4 MiB of log with the default
+/// interval.
 const UNSAVED_ENTRIES_MAX: usize = 1024;
-/// Index entries leave memory when so many are there, in 96 KiB; those of a whole segment of 1 GiB would take 6 MiB for each partition.
+/// Written index entries are dropped from memory at this count (96 KiB). Those of a whole 1 GiB
+/// segment would take 6 MiB per partition.
 const ENTRIES_IN_MEMORY_MAX: usize = 3 * UNSAVED_ENTRIES_MAX;
 
-/// The active segment; belongs to the appender.
+/// The active segment, owned by the appender.
 #[derive(Debug)]
 pub(in crate::log) struct ActiveSegment {
     pub(in crate::log) segment: Arc<Segment>,
-    /// Bytes of whole batches in the `.log`.
+    /// The length of the complete batches in the `.log`, and so the position of the next append.
     pub(in crate::log) position: u64,
     pub(in crate::log) largest: LargestTimestamp,
     /// Opened at the first append, so that an idle partition holds no descriptor.
@@ -42,18 +44,17 @@ pub(in crate::log) struct ActiveSegment {
     bytes_since_entry: u64,
     /// Timestamp of the newest time index entry, −1 for none.
     last_time_entry: Timestamp,
-    /// Largest timestamp of the first batch, once known; rolling by time counts from it.
+    /// Max timestamp of the first batch, once known; time-based rolling is measured from it.
     first_timestamp: Option<Timestamp>,
     begun: Timestamp,
     jitter_ms: i64,
     saved: EntryCounts,
-    /// Something was written since the files were complete.
+    /// Batches were appended since the index files were last completed.
     dirty: bool,
-    /// The transaction index.
     pub(in crate::log) aborted: AbortedWriter,
 }
 
-/// What is known of a segment that becomes active.
+/// The initial state of a segment that becomes active.
 #[derive(Debug)]
 pub(in crate::log) struct ActiveState {
     pub(in crate::log) position: u64,
@@ -64,12 +65,12 @@ pub(in crate::log) struct ActiveState {
     pub(in crate::log) saved: EntryCounts,
     /// The `.log` exists on disk.
     pub(in crate::log) created: bool,
-    /// When it was begun, or opened.
+    /// When the segment was created or opened.
     pub(in crate::log) begun: Timestamp,
 }
 
 impl ActiveState {
-    /// Of a segment without batches or files.
+    /// The state of a segment without batches or files.
     pub(in crate::log) fn empty(base: Offset, begun: Timestamp) -> Self {
         Self {
             position: 0,
@@ -82,18 +83,16 @@ impl ActiveState {
     }
 }
 
-/// Index entries in memory alone.
+/// Encoded index entries that are not yet in the files.
 #[derive(Debug)]
 pub(in crate::log) struct UnsavedEntries {
-    /// Those in the files, which they follow.
+    /// The number of entries in the files, which these follow.
     pub(in crate::log) saved: EntryCounts,
-    /// Encoded.
     pub(in crate::log) offsets: Vec<u8>,
-    /// Encoded.
     pub(in crate::log) times: Vec<u8>,
 }
 
-/// The batch to be appended, as far as rolling and indexing look at it.
+/// The fields of a batch that rolling and indexing need.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Incoming {
     pub(in crate::log) size: u64,
@@ -112,7 +111,7 @@ impl From<&BatchStart> for Incoming {
 }
 
 impl ActiveSegment {
-    /// `random` decides how much earlier than `segment.ms` it rolls.
+    /// `random` determines the roll jitter (`segment.jitter.ms`).
     pub(in crate::log) fn new(
         segment: Arc<Segment>,
         state: ActiveState,
@@ -143,17 +142,17 @@ impl ActiveSegment {
         !self.created
     }
 
-    /// The empty `.log` was created together with the partition's directory.
+    /// Records that the empty `.log` was created together with the partition directory.
     pub(in crate::log) fn mark_created(&mut self) {
         self.created = true;
     }
 
-    /// True if the files are not complete: see [`ActiveSegment::finish`].
+    /// True if the files are incomplete; see [`ActiveSegment::finish`].
     pub(in crate::log) fn is_dirty(&self) -> bool {
         self.dirty
     }
 
-    /// The open `.log`, created if there is none.
+    /// Returns the `.log`, opening or creating it if necessary.
     pub(in crate::log) fn log(&mut self) -> io::Result<&Arc<dyn File>> {
         if self.log.is_none() {
             let files = &self.segment.files;
@@ -166,7 +165,8 @@ impl ActiveSegment {
         Ok(self.log.as_ref().expect("just opened"))
     }
 
-    /// Must a new segment begin before this batch (Kafka's `LogSegment.shouldRoll`)? May read the first batch.
+    /// True if the segment must be rolled before this batch (Kafka's `LogSegment.shouldRoll`). May
+    /// read the first batch.
     pub(in crate::log) fn must_roll(
         &mut self,
         incoming: &Incoming,
@@ -184,7 +184,7 @@ impl ActiveSegment {
             || self.is_too_old(incoming.max_timestamp, settings, now)?)
     }
 
-    /// Positions and offsets of index entries have 31 bits.
+    /// True if the batch's position and relative offset fit the 31 bits of an index entry.
     pub(in crate::log) fn can_index(&self, incoming: &Incoming) -> bool {
         let reach = incoming.last_offset.get().saturating_sub(self.segment.base.get());
         self.position + incoming.size <= i32::MAX as u64 && reach <= i64::from(i32::MAX)
@@ -208,7 +208,7 @@ impl ActiveSegment {
     fn index_is_full(&self, settings: &TopicSettings) -> bool {
         let bytes = usize::try_from(settings.segment_index_bytes).unwrap_or(0);
         let counts = self.segment.index.counts();
-        // One slot of the time index is kept for the closing entry.
+        // One slot of the time index is reserved for the final entry.
         counts.offsets >= bytes / offset_index::ENTRY_LEN
             || counts.times + 1 >= bytes / time_index::ENTRY_LEN
     }
@@ -223,8 +223,9 @@ impl ActiveSegment {
         Ok(*self.first_timestamp.insert(timestamp))
     }
 
-    /// Reserves room ahead of the next `size` bytes, in steps that grow with the segment: writes into reserved space are
-    /// 1.4 times (64 KiB) to 20 times (1 MiB) cheaper. Best effort; what is missing shows when the bytes are written.
+    /// Preallocates space ahead of the next `size` bytes, in steps that grow with the segment.
+    /// Writes into preallocated space are 1.4 times (64 KiB) to 20 times (1 MiB) cheaper. Best
+    /// effort: a full disk is detected by the write itself.
     pub(in crate::log) fn reserve(&mut self, size: u64, settings: &TopicSettings) {
         let end = self.position + size;
         if end <= self.reserved_to || end < RESERVE_BYTES_MIN {
@@ -235,13 +236,13 @@ impl ActiveSegment {
         self.reserve_step = (self.reserve_step * 2).min(RESERVE_BYTES_MAX);
         if let Some(log) = &self.log {
             let from = self.reserved_to.max(self.position);
-            // Failed or not, it is not tried again before the next step.
+            // A failure is not retried before the next step.
             let _ = log.reserve(from, to - from);
             self.reserved_to = to;
         }
     }
 
-    /// Gives reserved room back, and with it whatever lies behind the last whole batch.
+    /// Releases preallocated space by truncating the file after the last complete batch.
     pub(in crate::log) fn release_reserve(&mut self) -> io::Result<()> {
         if let Some(log) = &self.log
             && self.reserved_to > self.position
@@ -252,7 +253,7 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// Gives back what an earlier run has reserved, of which the file's length does not tell.
+    /// Releases space that a previous run preallocated, which the file's length does not show.
     pub(in crate::log) fn release_earlier_reserve(&self) -> io::Result<()> {
         if self.position < RESERVE_BYTES_MIN {
             return Ok(());
@@ -260,7 +261,7 @@ impl ActiveSegment {
         self.segment.files.open(FileKind::Log)?.set_len(self.position)
     }
 
-    /// Cuts off what a failed write may have left behind the last whole batch.
+    /// Truncates whatever a failed write left after the last complete batch.
     pub(in crate::log) fn cut_failed_write(&mut self) -> io::Result<()> {
         self.reserved_to = self.position;
         self.reserve_step = RESERVE_BYTES_MIN;
@@ -271,7 +272,8 @@ impl ActiveSegment {
         }
     }
 
-    /// Takes note of a batch that was written at the end: index entries at Kafka's cadence, then the end moves on.
+    /// Accounts for an appended batch: adds index entries at the same points as Kafka, and advances
+    /// the position.
     pub(in crate::log) fn written(&mut self, batch: &Incoming, settings: &TopicSettings) {
         if batch.max_timestamp > self.largest.timestamp {
             self.largest =
@@ -292,7 +294,8 @@ impl ActiveSegment {
         self.position += batch.size;
     }
 
-    /// The time entry that ends a segment: without it the largest timestamp would be lost.
+    /// Adds a time index entry if the largest timestamp has grown. A sealed segment needs this
+    /// final entry to record its largest timestamp.
     fn push_time_entry(&mut self) {
         let LargestTimestamp { timestamp, offset } = self.largest;
         if timestamp > self.last_time_entry {
@@ -301,12 +304,12 @@ impl ActiveSegment {
         }
     }
 
-    /// True if many index entries wait to be written.
+    /// True if enough index entries are pending to write them.
     pub(in crate::log) fn has_many_unsaved_entries(&self) -> bool {
         self.segment.index.counts().offsets - self.saved.offsets >= UNSAVED_ENTRIES_MAX
     }
 
-    /// Writes index entries that are not in the files yet. The files written to.
+    /// Writes the pending index entries, and returns both index files.
     pub(in crate::log) fn save_index(&mut self) -> io::Result<[Arc<dyn File>; 2]> {
         let counts = self.segment.index.counts();
         let index: &SegmentIndex = &self.segment.index;
@@ -326,14 +329,15 @@ impl ActiveSegment {
         Ok(times)
     }
 
-    /// The time index alone, ahead of [`ActiveSegment::finish`]. The file to be synced.
+    /// Completes only the time index, before [`ActiveSegment::finish`]. Returns the file to sync.
     pub(in crate::log) fn finish_times(&mut self) -> io::Result<Arc<dyn File>> {
         self.push_time_entry();
         self.save_times()
     }
 
-    /// Where many index entries are in memory and all of them are saved, goes on with a [`Segment`] that finds them in the files, as
-    /// after a start. True if so: readers are to be shown it.
+    /// If many index entries are in memory and all are written, switches to a [`Segment`] that
+    /// reads them from the files. Returns true if it did; the caller must then publish the new
+    /// segment.
     pub(in crate::log) fn forget_saved_entries(&mut self) -> bool {
         let old = &self.segment;
         if old.index.len_in_memory() < ENTRIES_IN_MEMORY_MAX || old.index.counts() != self.saved {
@@ -345,7 +349,6 @@ impl ActiveSegment {
         true
     }
 
-    /// Index entries that are not in the files yet.
     pub(in crate::log) fn unsaved_entries(&self) -> UnsavedEntries {
         let index: &SegmentIndex = &self.segment.index;
         UnsavedEntries {
@@ -355,7 +358,8 @@ impl ActiveSegment {
         }
     }
 
-    /// The files are those of a copy, which holds all index entries and no reserved room.
+    /// Resets the state after a move to a future log, whose files have all index entries and no
+    /// preallocated space.
     pub(in crate::log) fn moved(&mut self) {
         self.log = None;
         self.aborted = AbortedWriter::default();
@@ -371,18 +375,18 @@ impl ActiveSegment {
         self.segment.files.create(kind)
     }
 
-    /// Writes the next entry of the transaction index, to be kept or cut off.
+    /// Writes the next transaction index entry, which is then either committed or truncated.
     pub(in crate::log) fn write_aborted(&mut self, entry: &AbortedEntry) -> io::Result<()> {
         self.aborted.write(&self.segment.files, entry)
     }
 
-    /// The marker of that entry is in the log.
+    /// Commits that entry, once its marker is in the log.
     pub(in crate::log) fn keep_aborted(&mut self, entry: &AbortedEntry) {
         self.aborted.keep();
         self.segment.add_aborted(entry);
     }
 
-    /// Closes the files until they are needed again, and gives reserved room back.
+    /// Releases preallocated space and closes the files until they are needed again.
     pub(in crate::log) fn rest(&mut self) -> io::Result<()> {
         self.release_reserve()?;
         self.log = None;
@@ -391,14 +395,14 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// Closes what was opened for a segment that nothing is appended to now.
+    /// Closes files that were opened temporarily while the segment is idle.
     pub(in crate::log) fn close_if_resting(&self) {
         if self.log.is_none() {
             self.segment.files.close();
         }
     }
 
-    /// Makes the files complete, as they stay once the segment is sealed or closed. The files to be synced.
+    /// Completes the files for a roll or shutdown. Returns the files to sync.
     pub(in crate::log) fn finish(&mut self) -> io::Result<Vec<Arc<dyn File>>> {
         self.push_time_entry();
         self.release_reserve()?;
@@ -409,7 +413,7 @@ impl ActiveSegment {
         Ok(files)
     }
 
-    /// The part of [`ActiveSegment::finish`] that needs no disk space. The files to be synced.
+    /// The part of [`ActiveSegment::finish`] that needs no disk space. Returns the files to sync.
     pub(in crate::log) fn finish_log(&mut self) -> io::Result<Vec<Arc<dyn File>>> {
         self.release_reserve()?;
         let mut files = vec![Arc::clone(self.log()?)];
@@ -417,7 +421,8 @@ impl ActiveSegment {
         Ok(files)
     }
 
-    /// The index files were removed. All entries must be in memory; they are written again later.
+    /// Records that the index files were deleted. All entries must be in memory; they are rewritten
+    /// later.
     pub(in crate::log) fn forget_index_files(&mut self) {
         self.segment.files.close();
         self.log = None;
@@ -425,8 +430,8 @@ impl ActiveSegment {
         self.dirty = true;
     }
 
-    /// The segment as it is once nothing is appended any more. Unless [`ActiveSegment::finish`] has
-    /// written them, its index entries stay in memory.
+    /// Returns the sealed form of the segment. Its index entries stay in memory unless
+    /// [`ActiveSegment::finish`] has written them.
     pub(in crate::log) fn sealed(&self) -> Segment {
         self.sealed_with(match self.dirty {
             true => Arc::clone(&self.segment.index),
@@ -434,7 +439,7 @@ impl ActiveSegment {
         })
     }
 
-    /// As [`ActiveSegment::sealed`] after the time index was removed.
+    /// As [`ActiveSegment::sealed`], after the time index was deleted.
     pub(in crate::log) fn sealed_without_time_index(&self) -> Segment {
         let counts = EntryCounts { times: 0, ..self.saved };
         self.sealed_with(Arc::new(SegmentIndex::new(self.segment.base, counts)))
@@ -456,7 +461,7 @@ fn segment_ms(settings: &TopicSettings) -> i64 {
     }
 }
 
-/// Spreads rolls by time, so that partitions created together do not roll together.
+/// Spreads time-based rolls, so that partitions created together do not roll together.
 fn jitter(settings: &TopicSettings, random: u64) -> i64 {
     let range = settings.segment_jitter_ms.min(segment_ms(settings));
     if range <= 0 { 0 } else { (random % range.cast_unsigned()).cast_signed() }

@@ -1,7 +1,8 @@
-//! A list of 64-bit words that one thread appends to while others read it, without a lock.
+//! A vector of 64-bit words with one appender and lock-free readers.
 //!
-//! Buckets of doubling size never move, so a reader's view stays valid while the list grows. The length is stored with
-//! release order after the word, and loaded with acquire order before it. Costs one pointer while empty.
+//! Its buckets double in size and never move, so reads stay valid while it grows. The length is
+//! stored with release ordering after the words, and loaded with acquire ordering before them. An
+//! empty vector allocates nothing.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -13,7 +14,7 @@ const BUCKETS: usize = 28;
 
 type Bucket = Box<[AtomicU64]>;
 
-/// Append-only words. Only one thread may push at a time; a second one would lose words, not memory safety.
+/// Only one thread may push at a time. Concurrent pushes would lose words, but are memory-safe.
 #[derive(Debug, Default)]
 pub(in crate::log) struct AppendOnlyWords {
     buckets: OnceLock<Box<[OnceLock<Bucket>; BUCKETS]>>,
@@ -25,7 +26,7 @@ impl AppendOnlyWords {
         self.len.load(Ordering::Acquire)
     }
 
-    /// Adds words that readers see together.
+    /// Appends words that become visible to readers atomically.
     pub(in crate::log) fn push<const N: usize>(&self, words: [u64; N]) {
         let len = self.len.load(Ordering::Relaxed);
         for (at, word) in (len..).zip(words) {
@@ -38,12 +39,13 @@ impl AppendOnlyWords {
     }
 
     /// # Panics
-    /// If `at` is not below [`AppendOnlyWords::len`].
+    /// If `at` is not below [`AppendOnlyVec::len`].
     pub(in crate::log) fn get(&self, at: usize) -> u64 {
         assert!(at < self.len());
         let (bucket, slot) = place(at);
         let buckets = self.buckets.get().expect("there is a word, so there are buckets");
-        let bucket = buckets[bucket].get().expect("buckets are made before the length says so");
+        let bucket =
+            buckets[bucket].get().expect("a bucket is allocated before the length covers it");
         bucket[slot].load(Ordering::Relaxed)
     }
 }
@@ -52,7 +54,7 @@ fn new_bucket(len: usize) -> Bucket {
     std::iter::repeat_with(AtomicU64::default).take(len).collect()
 }
 
-/// Which bucket, and where in it.
+/// Returns the bucket of index `at` and the slot within it.
 fn place(at: usize) -> (usize, usize) {
     let shifted = at + FIRST_BUCKET;
     let bucket = shifted.ilog2() - FIRST_BUCKET.ilog2();

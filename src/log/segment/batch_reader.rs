@@ -1,4 +1,4 @@
-//! Whole batches of a segment file, one after the other, as recovery reads them.
+//! A buffered reader of whole batches from a segment file, for recovery, compaction and full scans.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ const READ_BYTES: usize = 1 << 20;
 /// A larger batch is verified in the file before it is buffered: its length may be what is damaged.
 const UNVERIFIED_BYTES_MAX: usize = 16 << 20;
 
-/// Reads batches up to an end; stops at the first that is not whole or cannot be one.
+/// Reads batches up to an end position; stops at the first incomplete or malformed one.
 #[derive(Debug)]
 pub(in crate::log) struct BatchReader {
     file: Arc<dyn File>,
@@ -25,22 +25,22 @@ pub(in crate::log) struct BatchReader {
 }
 
 impl BatchReader {
-    /// From `position`, where a batch must begin, to `end`.
+    /// Reads from `position`, which must be a batch boundary, to `end`.
     pub(in crate::log) fn new(file: Arc<dyn File>, position: u64, end: u64) -> Self {
         Self { file, position, end, buffer: Vec::new(), used: 0, read_bytes: READ_BYTES }
     }
 
-    /// Reads so much at a time, or one batch if that is larger.
+    /// Sets the read size. A larger batch is still read whole.
     pub(in crate::log) fn reading(self, read_bytes: usize) -> Self {
         Self { read_bytes, ..self }
     }
 
-    /// Where the next batch begins, or would begin.
+    /// The position of the next batch.
     pub(in crate::log) fn position(&self) -> u64 {
         self.position
     }
 
-    /// The next batch with its position; it is framed, not verified. Blocks.
+    /// Returns the next batch and its position. Its checksum is not verified. Blocks.
     pub(in crate::log) fn next(&mut self) -> io::Result<Option<(u64, StoredBatch<'_>)>> {
         let size = loop {
             match frame(&self.buffer[self.used..]) {
@@ -62,7 +62,7 @@ impl BatchReader {
         Ok(StoredBatch::first(&self.buffer[from..]).map(|batch| (position, batch)))
     }
 
-    /// Reads on until the buffer holds `needed` bytes of the next batch, and more if there are.
+    /// Fills the buffer with at least `needed` bytes of the next batch.
     fn fill(&mut self, needed: usize) -> io::Result<()> {
         self.buffer.drain(..self.used);
         self.used = 0;
@@ -72,7 +72,8 @@ impl BatchReader {
         self.buffer.resize(len, 0);
         let read = self.file.read_at(&mut self.buffer[have..], self.position + have as u64)?;
         self.buffer.truncate(have + read);
-        // The end was taken from the file's length, so a short read means that somebody cuts it under us.
+        // The end came from the file's length, so a short read means that the file was truncated
+        // concurrently.
         if have + read < needed { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 }

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use parking_lot::Mutex;
 
-/// One stretch of offsets or positions, which grows with a reader that goes on in order, so that the next reader is spared its work.
+/// A single range of offsets or positions that grows as a reader advances, so that the next reader
+/// can skip the check.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Stretch<T>(Mutex<Range<T>>);
 
@@ -18,7 +19,7 @@ impl<T: Copy + Ord> Stretch<T> {
         known.start <= range.start && range.end <= known.end
     }
 
-    /// Of two that do not touch, the lower one stays: readers go upwards.
+    /// Merges `range` in. Of two disjoint ranges the lower one is kept, since readers move upwards.
     pub(in crate::log) fn add(&self, range: Range<T>) {
         let mut known = self.0.lock();
         if known.is_empty() || range.end < known.start {

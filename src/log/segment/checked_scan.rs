@@ -1,9 +1,9 @@
-//! A scan of batch headers that notices damage to the fields that no checksum covers: base offset,
-//! length and magic.
+//! A scan of batch headers that detects corruption in the fields that no checksum covers: base
+//! offset, length and magic.
 //!
-//! A batch is sound if it fits between its neighbours. Only where it does not is its checksum
-//! computed, which tells whether it or its successor is to blame. In a compacted log a base offset
-//! that has moved within a gap cannot be noticed.
+//! A batch is accepted if it is consistent with its neighbours. Only otherwise is its checksum
+//! computed, to determine whether it or its successor is corrupt. In a compacted log, a base offset
+//! that has moved within a gap cannot be detected.
 
 use std::io;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use crate::env::File;
 use crate::log::codec::batch::MAGIC_V2;
 use crate::types::Offset;
 
-/// Bytes read at a time for a checksum: a damaged length must not decide what is allocated.
+/// The read size for checksums, so that a corrupt length does not determine an allocation.
 const CHECKSUM_READ_BYTES: usize = 64 << 10;
 
 /// A stored batch that cannot be served.
@@ -22,7 +22,7 @@ const CHECKSUM_READ_BYTES: usize = 64 << 10;
 #[error("corrupt batch at position {position}, where offset {expected} is expected: {cause}")]
 pub(in crate::log) struct CorruptBatch {
     pub(in crate::log) position: u64,
-    /// The offset after the last sound batch.
+    /// The offset after the last valid batch.
     pub(in crate::log) expected: Offset,
     cause: &'static str,
 }
@@ -33,7 +33,7 @@ impl From<CorruptBatch> for io::Error {
     }
 }
 
-/// True if a read failed because it met a corrupt batch, which has then been logged.
+/// True if a read failed on a corrupt batch, which has already been logged.
 pub(crate) fn is_corrupt_batch(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<CorruptBatch>())
 }
@@ -41,9 +41,9 @@ pub(crate) fn is_corrupt_batch(error: &io::Error) -> bool {
 /// Whether offsets may be missing between two batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Gaps {
-    /// The log is compacted, or nothing is known about it.
+    /// The log is compacted, or its cleanup policy is unknown.
     Expected,
-    /// Only an earlier cleanup policy explains one.
+    /// Only an earlier cleanup policy could explain a gap.
     Unusual,
 }
 
@@ -58,7 +58,8 @@ pub(in crate::log) struct CheckedScan {
 }
 
 impl CheckedScan {
-    /// `scan` stands at the start of a segment that holds `offsets`, or at a confirmed index entry.
+    /// `scan` must be at the start of a segment that holds `offsets`, or at a confirmed index
+    /// entry.
     pub(in crate::log) fn new(
         mut scan: StartScan,
         mut offsets: Range<Offset>,
@@ -72,12 +73,11 @@ impl CheckedScan {
         Ok(Self { scan, remaining: offsets, gaps, is_at_end: false })
     }
 
-    /// The underlying scan.
     pub(in crate::log) fn inner(&mut self) -> &mut StartScan {
         &mut self.scan
     }
 
-    /// The next batch, or why it is corrupt; `None` at the end.
+    /// Returns the next batch or its corruption; `None` at the end.
     pub(in crate::log) fn next(&mut self) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
         // Bytes after the last offset of a segment, such as preallocated zeros, hide nothing.
         if self.is_at_end || self.remaining.is_empty() || self.scan.is_at_end() {
@@ -104,7 +104,8 @@ impl CheckedScan {
         Ok(Some(Ok(batch)))
     }
 
-    /// The first batch whose last offset is at or above `offset`, unless a corrupt one may hold it.
+    /// Finds the first batch whose last offset is at or above `offset`, or a corrupt batch that may
+    /// contain it.
     pub(in crate::log) fn find(
         &mut self,
         offset: Offset,
@@ -128,7 +129,7 @@ impl CheckedScan {
             && batch.last_offset < self.remaining.end
     }
 
-    /// True if the headers alone show that `batch` is where it belongs and ends where it says.
+    /// True if the headers alone confirm the offsets and the length of `batch`.
     fn fits(&self, batch: &BatchStart, following: Option<&BatchStart>) -> bool {
         let next_offset = match following {
             Some(next) => next.base_offset,
@@ -150,7 +151,7 @@ impl CheckedScan {
     }
 }
 
-/// Reads a batch piece by piece and compares its checksum. Blocks.
+/// Verifies the checksum of a batch, reading it in chunks. Blocks.
 pub(in crate::log) fn has_valid_checksum(file: &dyn File, batch: &BatchStart) -> io::Result<bool> {
     let is_v2 = batch.header.is_some_and(|header| header.magic == MAGIC_V2);
     // In both formats the checksum covers everything after its own field.

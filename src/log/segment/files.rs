@@ -31,14 +31,12 @@ pub(in crate::log) enum FileKind {
 }
 
 impl FileKind {
-    /// What a segment consists of, the `.log` first.
+    /// The files that belong to a segment, with the `.log` first.
     pub(in crate::log) const OF_A_SEGMENT: [Self; 4] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex];
-    /// All kinds.
     pub(in crate::log) const ALL: [Self; 5] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex, Self::Snapshot];
 
-    /// What the file's name ends with.
     pub(in crate::log) fn extension(self) -> &'static str {
         match self {
             Self::Log => "log",
@@ -50,15 +48,15 @@ impl FileKind {
     }
 }
 
-/// Name of a segment file: twenty digits and the kind.
+/// The name of a segment file: the base offset in twenty digits, and the extension.
 pub(in crate::log) fn file_name(base: Offset, kind: FileKind) -> String {
-    // Padding by `{:020}`, a zero at a time, was a twentieth of the time that it takes to open a log.
+    // `{:020}` pads one zero at a time, which was 5% of the time to open a log.
     const ZEROS: &str = "00000000000000000000";
     let digits = base.get().to_string();
     [&ZEROS[digits.len()..], &digits, ".", kind.extension()].concat()
 }
 
-/// The offset that a segment file's name begins with.
+/// Parses the base offset at the start of a segment file's name.
 pub(in crate::log) fn base_of(name: &String) -> Option<Offset> {
     let digits = name.get(..20)?;
     let named =
@@ -68,22 +66,21 @@ pub(in crate::log) fn base_of(name: &String) -> Option<Offset> {
     Some(base)
 }
 
-/// What the names of a segment's files end with behind the kind.
+/// The suffix that follows the extension in the names of a segment's files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::log) enum Suffix {
-    /// Nothing: the files are part of the log.
+    /// The files are part of the log.
     #[default]
     None,
     /// Being written by the cleaner.
     Cleaned,
-    /// Complete; takes the place of others.
+    /// Completely written by the cleaner, and about to replace other segments.
     Swap,
-    /// Waits for its removal.
+    /// Removed from the log, and awaiting deletion.
     Deleted,
 }
 
 impl Suffix {
-    /// As it stands in names.
     pub(in crate::log) const fn text(self) -> &'static str {
         match self {
             Self::None => "",
@@ -94,13 +91,14 @@ impl Suffix {
     }
 }
 
-/// The files of one segment, opened when they are first needed.
+/// The files of one segment, opened on first use.
 #[derive(Debug)]
 pub(in crate::log) struct SegmentFiles {
     files: Arc<dyn FileSystem>,
     base: Offset,
-    /// Which of the segments that the cleaner wrote in this life; 0 for others. Several may follow each other at one base, and
-    /// readers of an older one must not find the files of a newer one when both are deleted.
+    /// A number that is unique in this run for a segment that the cleaner wrote, and 0 for others.
+    /// Several such segments can succeed each other at one base offset, and when both are deleted,
+    /// readers of the older one must not find the files of the newer one.
     cleaned: u64,
     opened: Mutex<Opened>,
     pub(in crate::log) findings: Findings,
@@ -109,12 +107,12 @@ pub(in crate::log) struct SegmentFiles {
 /// How many segments the cleaner has written.
 static CLEANED: AtomicU64 = AtomicU64::new(0);
 
-/// What the lock of a segment's files guards: where they lie, and which of them are open.
+/// The location of a segment's files and their open descriptors.
 #[derive(Debug)]
 pub(in crate::log) struct Opened {
-    /// Another one after a move.
+    /// Changes when the log moves to another log directory.
     directory: Arc<Path>,
-    /// What the files are called now.
+    /// The current suffix of the file names.
     suffix: Suffix,
     log: Option<Arc<dyn File>>,
     offset_index: Option<Arc<dyn File>>,
@@ -134,7 +132,7 @@ impl SegmentFiles {
         Self { files, base, cleaned: 0, opened, findings: Findings::default() }
     }
 
-    /// Files yet to be written, which take the place of others once they are complete.
+    /// For a segment that the cleaner is about to write.
     pub(in crate::log) fn cleaned(
         files: Arc<dyn FileSystem>,
         directory: Arc<Path>,
@@ -145,13 +143,13 @@ impl SegmentFiles {
         Self { files, base, cleaned, opened, findings: Findings::default() }
     }
 
-    /// Where a file of the segment lies now.
+    /// The current path of a file.
     pub(in crate::log) fn path(&self, kind: FileKind) -> PathBuf {
         let opened = self.opened.lock();
         self.path_with(kind, &opened, opened.suffix)
     }
 
-    /// Keeps everyone from opening the files.
+    /// Blocks all opens until the guard is dropped.
     pub(in crate::log) fn hold(&self) -> MutexGuard<'_, Opened> {
         self.opened.lock()
     }
@@ -164,7 +162,8 @@ impl SegmentFiles {
         })
     }
 
-    /// The open file; handles stay valid when the file is renamed or removed. Opens it if it is not: blocks then.
+    /// Returns the file, opening it if necessary, which blocks. The handle stays valid if the file
+    /// is renamed or deleted.
     pub(in crate::log) fn open(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
         let mut opened = self.opened.lock();
         if let Some(Some(file)) = opened.slot(kind) {
@@ -177,25 +176,25 @@ impl SegmentFiles {
         Ok(Arc::clone(slot.insert(self.open_existing(&path, OpenMode::Existing)?)))
     }
 
-    /// As [`SegmentFiles::open`]; for [`Access::Cached`] only what is open already.
+    /// As [`SegmentFiles::open`], but [`Access::Cached`] returns only a file that is already open.
     pub(super) fn open_for(&self, access: Access, kind: FileKind) -> io::Result<Arc<dyn File>> {
         if access == Access::Blocking {
             return self.open(kind);
         }
-        // Held by somebody who opens or renames a file: not to be waited for.
+        // The lock is held during opens and renames, so do not wait for it.
         let mut opened = self.opened.try_lock().ok_or(io::ErrorKind::WouldBlock)?;
         let file = opened.slot(kind).and_then(|slot| slot.clone());
         file.ok_or_else(|| io::ErrorKind::WouldBlock.into())
     }
 
-    /// True if nothing is open, as far as can be told without waiting.
+    /// True if the segment is closed; false if that cannot be determined without blocking.
     pub(in crate::log) fn are_closed(&self) -> bool {
         self.opened.try_lock().is_some_and(|opened| opened.log.is_none())
     }
 
-    /// A file for one look: it is not kept open.
+    /// Opens a file read-only, without caching the descriptor.
     pub(in crate::log) fn open_once(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        // Under the lock, so that it is not renamed meanwhile.
+        // The lock prevents a concurrent rename.
         let opened = self.opened.lock();
         self.open_existing(&self.path_with(kind, &opened, opened.suffix), OpenMode::ReadOnly)
     }
@@ -239,12 +238,12 @@ impl SegmentFiles {
         opened.maps.get_or_insert_default().attach(kind, file)
     }
 
-    /// A file of the segment for writing, created if there is none.
+    /// Opens a file for writing, creating it if necessary.
     pub(in crate::log) fn open_or_create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
         self.files.open(&self.path(kind), OpenMode::CreateOrKeep)
     }
 
-    /// Creates a file of the segment, or empties it.
+    /// Creates a file, or truncates an existing one.
     pub(in crate::log) fn create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
         let file = self.files.open(&self.path(kind), OpenMode::CreateOrTruncate)?;
         if let Some(slot) = self.opened.lock().slot(kind) {
@@ -253,21 +252,21 @@ impl SegmentFiles {
         Ok(file)
     }
 
-    /// Lets go of the open files; readers that hold one keep it.
+    /// Drops the cached descriptors and memory maps. Readers keep the ones that they hold.
     pub(in crate::log) fn close(&self) {
         let mut opened = self.opened.lock();
         opened.close();
     }
 
-    /// Renames the files of these kinds that exist; their new names. The `.log` goes first, as in Kafka: a crash between two
-    /// renames then leaves no index without its log.
+    /// Renames the existing files of these kinds, and returns their new paths. The `.log` is
+    /// renamed first, as in Kafka; recovery completes the rest after a crash.
     pub(in crate::log) fn rename(
         &self,
         kinds: &[FileKind],
         to: Suffix,
     ) -> io::Result<Vec<PathBuf>> {
         let mut renamed = Vec::new();
-        // Held over the renames, so that a reader opens a file by the name that it has.
+        // Held across the renames, so that a reader always opens a file by its current name.
         let mut opened = self.opened.lock();
         for kind in kinds {
             let (from, to) =
@@ -282,7 +281,7 @@ impl SegmentFiles {
         Ok(renamed)
     }
 
-    /// Removes the files that exist, whatever they are called now. The producer snapshot stays.
+    /// Deletes the segment's files under their current names, except the producer snapshot.
     pub(in crate::log) fn remove(&self) -> io::Result<()> {
         self.close();
         for kind in FileKind::OF_A_SEGMENT {
@@ -310,7 +309,7 @@ impl Opened {
         self.maps = None;
     }
 
-    /// The files lie elsewhere now.
+    /// Records that the files are now in `directory`.
     pub(in crate::log) fn move_to(&mut self, directory: &Arc<Path>) {
         self.close();
         self.directory = Arc::clone(directory);

@@ -1,4 +1,4 @@
-//! Damage that was found in the files of a segment: logged once for each file, and noted in the
+//! Corruption found in the files of a segment. Each file is logged once and recorded in the
 //! broker's health, where `/readyz` lists it.
 
 use std::io;
@@ -17,7 +17,7 @@ pub(in crate::log) struct Findings(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Set once the log is open; earlier findings are noted then.
+    /// Set once the log is open; earlier findings are recorded then.
     health: Option<Arc<Health>>,
     problems: Vec<(FileKind, String)>,
 }
@@ -50,7 +50,7 @@ impl SegmentFiles {
         self.add_finding(FileKind::Log, problem);
     }
 
-    /// Notes all findings, past and future, where those of `other` are noted.
+    /// Reports all past and future findings to the same [`Health`] as `other`.
     pub(in crate::log) fn report_like(&self, other: &Self) {
         let health = other.findings.0.lock().health.clone();
         if let Some(health) = health {
@@ -65,7 +65,7 @@ impl SegmentFiles {
         }
     }
 
-    /// False if the file was reported before.
+    /// Returns false if the file has already been reported.
     fn add_finding(&self, kind: FileKind, problem: String) -> bool {
         let file = self.subject(kind);
         let mut state = self.findings.0.lock();
@@ -79,7 +79,7 @@ impl SegmentFiles {
         true
     }
 
-    /// Each damaged file with its problem.
+    /// Returns each damaged file with its problem.
     pub(in crate::log) fn findings(&self) -> Vec<(String, String)> {
         let problems = self.findings.0.lock().problems.clone();
         problems.into_iter().map(|(kind, problem)| (self.subject(kind), problem)).collect()
@@ -94,7 +94,7 @@ impl SegmentFiles {
     }
 }
 
-/// True if reading an index failed because of what the file holds, or because it is gone.
+/// True if reading an index failed because the file is corrupt or missing.
 pub(in crate::log) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), InvalidData | UnexpectedEof | NotFound)

@@ -1,4 +1,4 @@
-//! Where batches begin in a segment file, without reading their records.
+//! Scans the batch headers of a segment file without reading the records.
 
 use std::io;
 use std::sync::Arc;
@@ -10,49 +10,51 @@ use crate::log::codec::marker::{EndMarker, read_marker};
 use crate::log::codec::scan::{Framing, MAGIC_END, frame};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
-/// No marker of a transaction takes more; Kafka's have 78 bytes. A damaged length must not have a whole segment read at once.
+/// An upper bound for a transaction marker; Kafka's have 78 bytes. It keeps a corrupt length from
+/// causing a read of a whole segment.
 const MARKER_BYTES_MAX: u64 = 4 * 1024;
 
-/// First read of a scan; mostly it ends there.
+/// The size of the first read, within which most scans end.
 const BLOCK_BYTES_MIN: usize = 4 << 10;
-/// Reads of a scan that goes on.
+/// Reads double up to this size.
 const BLOCK_BYTES_MAX: usize = 64 << 10;
 
-/// A read after a large batch, where little more than the next header is wanted.
+/// The size of a read after a large batch, where only the next header is needed.
 const HEADER_READ_BYTES: usize = 128;
 
-/// What the first bytes of a stored batch say.
+/// The position and header fields of a stored batch of any magic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) struct BatchStart {
-    /// Where it begins in its file, or in the bytes it was parsed from.
+    /// The position in its file, or in the bytes it was parsed from.
     pub(in crate::log) position: u64,
     /// Bytes of the whole batch.
     pub(in crate::log) size: u64,
-    /// Of a compressed wrapper of magic 0 and 1 the *last* offset; the first is known only inside.
+    /// For a compressed wrapper of magic 0 or 1 this is the *last* offset; the first requires
+    /// decompression.
     pub(in crate::log) base_offset: Offset,
     pub(in crate::log) last_offset: Offset,
     /// −1 for magic 0.
     pub(in crate::log) max_timestamp: Timestamp,
     /// −1 before magic 2.
     pub(in crate::log) leader_epoch: LeaderEpoch,
-    /// Only magic 2 has one.
+    /// `None` before magic 2.
     pub(in crate::log) header: Option<BatchHeader>,
 }
 
 impl BatchStart {
-    /// Where the next batch begins.
+    /// The position of the next batch.
     pub(in crate::log) fn end(&self) -> u64 {
         self.position + self.size
     }
 
-    /// All of the batch, from the file that it was found in. Blocks.
+    /// Reads the whole batch from its file. Blocks.
     pub(in crate::log) fn read_batch(&self, file: &dyn File) -> io::Result<Vec<u8>> {
         let mut batch = vec![0; usize::try_from(self.size).map_err(io::Error::other)?];
         file.read_at(&mut batch, self.position)?;
         Ok(batch)
     }
 
-    /// The marker that it is, if it is one, from the file that it was found in. Blocks.
+    /// Reads the transaction marker from its file, if the batch is one. Blocks.
     pub(in crate::log) fn read_marker(&self, file: &dyn File) -> io::Result<Option<EndMarker>> {
         match &self.header {
             Some(header) if header.is_control() && self.size <= MARKER_BYTES_MAX => {
@@ -62,8 +64,8 @@ impl BatchStart {
         }
     }
 
-    /// Reads the start of the batch that begins with `bytes`, which need not be all of it: [`HEADER_LEN`] bytes are
-    /// enough. `None` if no batch can begin like this, or too few bytes are there.
+    /// Parses the header at the start of `bytes`; [`HEADER_LEN`] bytes suffice. Returns `None` if
+    /// it is malformed or incomplete.
     pub(in crate::log) fn parse(bytes: &[u8], position: u64) -> Option<Self> {
         let size = match frame(bytes) {
             Framing::Whole(size) => size,
@@ -101,7 +103,8 @@ fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
     bytes.get(at..)?.first_chunk().map(|raw| i64::from_be_bytes(*raw))
 }
 
-/// Starts of batches in a part of a file, in order. Ends at the first that is not whole or cannot be one.
+/// Iterates over the batch headers in a range of a file. Ends at the first incomplete or malformed
+/// batch.
 #[derive(Debug)]
 pub(in crate::log) struct StartScan {
     file: Arc<dyn File>,
@@ -116,12 +119,12 @@ pub(in crate::log) struct StartScan {
 }
 
 impl StartScan {
-    /// From `position`, where a batch must begin, to `end`.
+    /// Scans from `position`, which must be a batch boundary, to `end`.
     pub(in crate::log) fn new(file: Arc<dyn File>, position: u64, end: u64) -> Self {
         Self::with_access(Access::Blocking, file, position, end)
     }
 
-    /// As [`StartScan::new`], asking the file as `access` says.
+    /// As [`HeaderScan::new`], with the given access mode.
     pub(in crate::log) fn with_access(
         access: Access,
         file: Arc<dyn File>,
@@ -142,42 +145,40 @@ impl StartScan {
         }
     }
 
-    /// As [`StartScan::new`], of what is likely in the page cache: small reads, which step over most of a large batch.
+    /// As [`HeaderScan::new`], for data that is probably in the page cache: uses small reads, which
+    /// skip most of a large batch.
     pub(in crate::log) fn of_cached(file: Arc<dyn File>, position: u64, end: u64) -> Self {
         Self { block_len_max: BLOCK_BYTES_MIN, ..Self::new(file, position, end) }
     }
 
-    /// What is scanned.
     pub(in crate::log) fn file(&self) -> &Arc<dyn File> {
         &self.file
     }
 
-    /// Where the next batch begins, or would begin.
+    /// The position of the next batch.
     pub(in crate::log) fn position(&self) -> u64 {
         self.position
     }
 
-    /// How the file is read.
     pub(in crate::log) fn access(&self) -> Access {
         self.access
     }
 
-    /// True if no bytes are left.
     pub(in crate::log) fn is_at_end(&self) -> bool {
         self.position >= self.end
     }
 
-    /// Goes back to a batch that was passed.
+    /// Returns to an earlier batch boundary.
     pub(in crate::log) fn rewind(&mut self, position: u64) {
         self.position = position;
     }
 
-    /// From now on reads only the header after a large batch. For bytes in the page cache.
+    /// Makes the scan read only a header after a large batch. Intended for data in the page cache.
     pub(in crate::log) fn skip_large_batches(&mut self) {
         self.skips_large_batches = true;
     }
 
-    /// The next start.
+    /// Returns the next header and advances past its batch.
     pub(in crate::log) fn next(&mut self) -> io::Result<Option<BatchStart>> {
         let start = self.peek()?;
         if let Some(start) = &start {
@@ -189,7 +190,7 @@ impl StartScan {
         Ok(start)
     }
 
-    /// The next start, without passing it.
+    /// Returns the next header without advancing.
     pub(in crate::log) fn peek(&mut self) -> io::Result<Option<BatchStart>> {
         if self.is_at_end() {
             return Ok(None);

@@ -1,8 +1,8 @@
-//! The sparse indexes of one segment: offset to file position, and time to offset.
+//! The sparse offset index and time index of one segment.
 //!
-//! Entries lie on disk, those that were there when the segment was opened, followed by entries in memory, those added
-//! since. The appender adds (one thread at a time), readers search at any time. A sealed segment has none in memory,
-//! and the active one gets a new index whenever it has many there.
+//! The entries that existed when the index was created are on disk; those added since follow in
+//! memory. One appender adds entries while readers search concurrently. A sealed segment normally
+//! has no entries in memory, and the active one gets a new index whenever it has accumulated many.
 
 use std::io;
 
@@ -14,7 +14,7 @@ use crate::log::format::offset_index::{self, OffsetEntry, OffsetIndex};
 use crate::log::format::time_index::{self, TimeEntry, TimeIndex};
 use crate::types::{Offset, Timestamp};
 
-/// How many entries of each kind there are, or were.
+/// The number of entries in each index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::log) struct EntryCounts {
     pub(in crate::log) offsets: usize,
@@ -26,20 +26,20 @@ pub(in crate::log) struct EntryCounts {
 pub(in crate::log) struct SegmentIndex {
     base: Offset,
     on_disk: EntryCounts,
-    /// Offset relative to the base in the upper half of a word, position in the lower.
+    /// Each word has the relative offset in its upper half and the position in its lower half.
     offsets: AppendOnlyWords,
-    /// Two words an entry.
+    /// Two words per entry.
     times: AppendOnlyWords,
 }
 
 impl SegmentIndex {
-    /// An index whose entries so far are on disk.
+    /// Creates an index whose existing entries are all on disk.
     pub(in crate::log) fn new(base: Offset, on_disk: EntryCounts) -> Self {
         let (offsets, times) = Default::default();
         Self { base, on_disk, offsets, times }
     }
 
-    /// All entries.
+    /// The number of entries on disk and in memory.
     pub(in crate::log) fn counts(&self) -> EntryCounts {
         EntryCounts {
             offsets: self.on_disk.offsets + self.offsets.len(),
@@ -47,7 +47,8 @@ impl SegmentIndex {
         }
     }
 
-    /// Offset entries in memory; there are no more time entries, but for closing ones.
+    /// The number of offset entries in memory, which also bounds the time entries, apart from final
+    /// ones.
     pub(in crate::log) fn len_in_memory(&self) -> usize {
         self.offsets.len()
     }
@@ -67,8 +68,8 @@ impl SegmentIndex {
         after.checked_sub(1).map(|at| self.offset_in_memory(at))
     }
 
-    /// The last entry at or below `offset`, in a segment of `len` bytes. `file` opens the `.index`,
-    /// if it must be asked. An entry that cannot be right is an error of kind `InvalidData`.
+    /// Returns the last entry at or below `offset` in a segment of `len` bytes. `file` opens the
+    /// `.index` if it is needed. An impossible entry is an error of kind `InvalidData`.
     pub(super) fn offset_floor(
         &self,
         offset: Offset,
@@ -89,7 +90,7 @@ impl SegmentIndex {
         after.checked_sub(1).map(read).transpose()
     }
 
-    /// The first entry at or behind `position`. `file` opens the `.index`, if it must be asked.
+    /// Returns the first entry at or after `position`. `file` opens the `.index` if it is needed.
     /// Blocks.
     pub(super) fn offset_ceiling(
         &self,
@@ -109,8 +110,8 @@ impl SegmentIndex {
         if on_disk < self.on_disk.offsets { read(on_disk).map(Some) } else { Ok(ceiling_in_memory) }
     }
 
-    /// The last two entries at or below `timestamp`, or as many as there are, oldest first. `file`
-    /// opens the `.timeindex`, if it must be asked. Blocks.
+    /// Returns up to the last two entries at or below `timestamp`, oldest first. `file` opens the
+    /// `.timeindex` if it is needed. Blocks.
     pub(super) fn time_floors(
         &self,
         timestamp: Timestamp,
@@ -131,7 +132,7 @@ impl SegmentIndex {
         (0..self.times.len() / 2).rev().any(|at| self.time_in_memory(at) == entry)
     }
 
-    /// Offset entries from number `from` on, as they go into the `.index` at `from` × 8.
+    /// Encodes the offset entries from number `from` on, for position `from` × 8 of the `.index`.
     ///
     /// # Panics
     /// If entry `from` is not in memory.
@@ -141,7 +142,8 @@ impl SegmentIndex {
         entries.flat_map(|entry| entry.encode(self.base)).collect()
     }
 
-    /// Time entries from number `from` on, as they go into the `.timeindex` at `from` × 12.
+    /// Encodes the time entries from number `from` on, for position `from` × 12 of the
+    /// `.timeindex`.
     ///
     /// # Panics
     /// If entry `from` is not in memory.
@@ -163,7 +165,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Segments are rolled before an offset lies further than 2³¹−1 from their base.
+    /// A segment is rolled before an offset exceeds its base offset by more than 2³¹−1.
     fn relative(&self, offset: Offset) -> u64 {
         let relative = offset.get() - self.base.get();
         debug_assert!((0..=i64::from(i32::MAX)).contains(&relative));
@@ -209,7 +211,8 @@ fn decode_time_entry(entry: [u8; time_index::ENTRY_LEN], base: Offset) -> io::Re
     TimeIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
-/// The first of `0..len` for which `holds` is false; `holds` must be true up to some point and false from there on.
+/// A fallible binary search: returns the first index in `0..len` for which `predicate` is false. It
+/// must be true for a prefix and false for the rest.
 pub(in crate::log) fn partition_point(
     len: usize,
     holds: impl Fn(usize) -> io::Result<bool>,

@@ -1,9 +1,10 @@
-//! Entries of the offset and time index are hints: each is confirmed by the batch that it names
-//! before anything relies on it.
+//! Offset and time index entries are hints: each is confirmed against the batch that it points at
+//! before it is used.
 //!
-//! When one is wrong, the reader that met it scans the segment's batch headers. A coarse index in
-//! memory then serves the segment for as long as the log is open, and the appender rewrites the
-//! files (`index_rebuild`). If the scan finds that the log is what is damaged, the files stay.
+//! A reader that finds a wrong entry scans the segment's batch headers (`index_rebuild`). A coarse
+//! in-memory index then serves the segment while the log is open, and the appender rewrites the
+//! files (`write::index_rewrite`). If the scan finds that the log itself is corrupt, the files are
+//! kept.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,9 +25,9 @@ use crate::log::format::offset_index::OffsetEntry;
 use crate::log::format::time_index::TimeEntry;
 use crate::types::{Offset, Timestamp};
 
-/// Most entries of each kind in the index that stands in for damaged files: 32 KiB of memory.
+/// Maximum entries of each kind in the index that replaces corrupt files: 32 KiB of memory.
 const COARSE_ENTRIES_MAX: u64 = 1024;
-/// Least bytes of log between two of them.
+/// Minimum bytes of log between two of those entries.
 const COARSE_INTERVAL_BYTES_MIN: u64 = 4096;
 /// An active segment is scanned again once it has grown by a sixteenth, and by at least this.
 const RESCAN_BYTES_MIN: u64 = 1 << 20;
@@ -37,15 +38,15 @@ pub(in crate::log) struct IndexChecks {
     pub(in crate::log) preexisting: OnceLock<Preexisting>,
     /// Bytes at the start of the segment that were neither written nor scanned in this run.
     pub(in crate::log) unscanned_len: OnceLock<u64>,
-    /// Positions among those whose batch headers a reader has checked.
+    /// The positions within those bytes whose batch headers a reader has checked.
     pub(in crate::log) sound_batches: Stretch<u64>,
-    /// Of the preexisting part, from the batches.
+    /// The largest timestamp of the preexisting part, verified against its batches.
     verified_largest: OnceLock<LargestTimestamp>,
-    /// Locked during the scan, so that many readers scan once.
+    /// Locked during the scan, so that concurrent readers share one scan.
     scanned: Mutex<Option<Arc<ScannedIndex>>>,
-    /// The files must not be used any more: they are wrong, or replaced by others.
+    /// The files must no longer be used: they are wrong, or have been replaced.
     is_damaged: AtomicBool,
-    /// The appender has yet to rewrite them.
+    /// The appender has yet to rewrite the files.
     pub(in crate::log) is_unsaved: AtomicBool,
 }
 
@@ -53,7 +54,7 @@ pub(in crate::log) struct IndexChecks {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Preexisting {
     pub(in crate::log) len: u64,
-    /// Above all its offsets.
+    /// An exclusive upper bound for its offsets.
     pub(in crate::log) end: Offset,
     pub(in crate::log) time_entries: usize,
 }
@@ -64,7 +65,7 @@ impl Segment {
         self.checks.is_damaged.load(Ordering::Acquire)
     }
 
-    /// A scan of `log` up to `len`, from a batch at or before the one that holds `offset`.
+    /// Starts a scan of `log` up to `len`, at or before the batch that contains `offset`.
     pub(super) fn scan_by_index(
         &self,
         log: Arc<dyn File>,
@@ -87,7 +88,8 @@ impl Segment {
         Ok(StartScan::with_access(access, log, scanned.position_floor(offset), len))
     }
 
-    /// An offset above all in the batches before `position`; `None` if no entry tells. Blocks.
+    /// Returns an upper bound for the offsets of the batches before `position`, or `None` if no
+    /// entry gives one. Blocks.
     pub(in crate::log) fn offset_above(
         &self,
         position: u64,
@@ -116,7 +118,7 @@ impl Segment {
         Ok(position >= at_least && confirms(&mut StartScan::new(log, position, len), entry)?)
     }
 
-    /// An offset before whose batch no record is as new as `time`. Blocks.
+    /// Returns an offset before whose batch all records are older than `time`. Blocks.
     pub(in crate::log) fn time_floor(&self, time: Timestamp, len: u64) -> io::Result<Offset> {
         if !self.has_damaged_index() {
             let open_index = || self.open_time_index();
@@ -149,8 +151,9 @@ impl Segment {
         Ok(true)
     }
 
-    /// The largest timestamp by the last of `entries` in the time index, for `len` bytes of log.
-    /// Reads O(1) unless the entry is wrong. Too low if the index has lost whole entries. Blocks.
+    /// Returns the largest timestamp in `len` bytes of log, according to the last of `entries` time
+    /// index entries. Takes O(1) reads unless that entry is wrong. The result is too low if the
+    /// index has lost whole entries. Blocks.
     pub(in crate::log) fn indexed_largest(
         &self,
         entries: usize,
@@ -162,7 +165,8 @@ impl Segment {
         }
     }
 
-    /// True if the last time entry is right and names `largest`, as after a clean stop. Blocks.
+    /// True if the last time entry is correct and has the timestamp `largest`, as after a clean
+    /// shutdown. Blocks.
     pub(in crate::log) fn ends_with_largest(
         &self,
         largest: Timestamp,
@@ -172,8 +176,8 @@ impl Segment {
         Ok(last.is_some_and(|(last, _)| last.timestamp == largest) && !self.has_damaged_index())
     }
 
-    /// `assumed`, or a larger timestamp that the time index had lost. The first call reads the
-    /// headers after the last entry: a few, unless timestamps do not rise. Blocks.
+    /// Returns `assumed`, or a larger timestamp that the time index has lost. The first call reads
+    /// the headers after the last entry, which are few if timestamps increase. Blocks.
     pub(in crate::log) fn verified_largest(
         &self,
         assumed: LargestTimestamp,
@@ -218,7 +222,7 @@ impl Segment {
         Ok(is_confirmed.then_some((largest, scan)))
     }
 
-    /// The outer `None` if the file cannot be used.
+    /// The outer `None` means that the file is unusable; the inner one, that it is empty.
     fn last_time_entry(&self, entries: usize) -> io::Result<Option<Option<TimeEntry>>> {
         if self.has_damaged_index() {
             return Ok(None);
@@ -234,14 +238,15 @@ impl Segment {
         if scanned.is_whole {
             return Ok(scanned.largest);
         }
-        // Retention must not take the batches that the scan did not reach for old ones.
+        // Retention must not treat the batches that the scan did not reach as old.
         let entries = self.checks.preexisting.get().map_or(0, |found| found.time_entries);
         let indexed =
             LargestTimestamp::by_entry(self.last_time_entry(entries)?.flatten(), self.base);
         Ok(if indexed.timestamp > scanned.largest.timestamp { indexed } else { scanned.largest })
     }
 
-    /// An entry of the `kind` index does not match the log: the index to use in its place.
+    /// Handles an entry of the `kind` index that does not match the log, and returns the index to
+    /// use instead.
     pub(in crate::log) fn distrust(
         &self,
         kind: FileKind,
@@ -270,8 +275,9 @@ impl Segment {
     }
 }
 
-/// True if `scan`, which stands at the position of `entry`, meets a batch that ends at its offset.
-/// Kafka may index the first of several batches that it appends together by the offset of the last.
+/// True if `scan`, which is at the position of `entry`, reaches a batch that ends at the entry's
+/// offset. When Kafka appends several batches together, it may index the first one's position with
+/// the last one's offset.
 fn confirms(scan: &mut StartScan, entry: OffsetEntry) -> io::Result<bool> {
     let position = scan.position();
     let mut next_offset = Offset::NONE;
@@ -285,7 +291,7 @@ fn confirms(scan: &mut StartScan, entry: OffsetEntry) -> io::Result<bool> {
     Ok(false)
 }
 
-/// `None` if an index cannot be read because of what it holds.
+/// Maps an error caused by a corrupt or missing index to `None`.
 fn unless_damaged<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     match read {
         Err(error) if is_damage(&error) => Ok(None),

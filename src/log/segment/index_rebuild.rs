@@ -1,5 +1,6 @@
-//! The offset and time index as the batches of a segment imply them: to stand in for damaged
-//! files, to replace them, and to verify every entry for `highwater check`.
+//! Rebuilds the offset and time index from the batches of a segment. The result serves reads in
+//! place of corrupt files, and is used to rewrite them. Also verifies every entry for
+//! `highwater check`.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -18,7 +19,7 @@ pub(in crate::log) struct ScannedIndex {
     pub(in crate::log) offsets: Vec<OffsetEntry>,
     pub(in crate::log) times: Vec<TimeEntry>,
     pub(in crate::log) largest: LargestTimestamp,
-    /// Bytes of log that it covers.
+    /// The bytes of log that the index covers.
     pub(in crate::log) len: u64,
     /// No batch was corrupt.
     pub(in crate::log) is_whole: bool,
@@ -92,10 +93,10 @@ impl Segment {
         CheckedScan::new(self.scan_once(self.base, len)?, self.base..end, Gaps::Expected)
     }
 
-    /// Compares every entry of both preexisting indexes with the batches and reports what is wrong.
+    /// Compares every entry of both preexisting indexes with the batches, and reports mismatches.
     /// Blocks.
     pub(in crate::log) fn verify_indexes(&self, len: u64) -> io::Result<()> {
-        // The files of a segment that has grown since lag behind it.
+        // The index files of a segment that has grown since it was opened may lag.
         let is_as_found = self.checks.preexisting.get().is_some_and(|found| found.len == len);
         if !is_as_found || self.has_damaged_index() {
             return Ok(());

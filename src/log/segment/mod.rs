@@ -1,4 +1,12 @@
-//! One segment of a log: its files and how to find a batch in them.
+//! One segment of a log (Kafka's `LogSegment`): its files, its indexes and lookups in them.
+//!
+//! - `files`: file names, open descriptors and renames. `findings`: reports of corrupt files.
+//! - `active`: the appender's state for the active segment.
+//! - `index`, `index_file`, `append_only_vec`: the offset and time indexes, on disk and in memory.
+//! - `index_check`, `index_rebuild`, `checked_range`: lazy verification and rebuild of those
+//!   indexes.
+//! - `txn_index`: the transaction index.
+//! - `header_scan`, `checked_scan`, `batch_reader`, `access`: scans of the `.log` file.
 
 pub(super) mod access;
 pub(super) mod active;
@@ -33,26 +41,27 @@ use crate::types::{Offset, Timestamp};
 
 pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_of, file_name};
 
-/// A segment as readers see it. Immutable but for what the appender adds to the index of the active one.
+/// A segment as readers see it. Immutable, except that the appender adds to the active segment's
+/// index.
 #[derive(Debug)]
 pub(super) struct Segment {
-    /// At or below its first offset.
+    /// At or below the offset of its first record.
     pub(super) base: Offset,
-    /// Bytes of the `.log` if it is sealed; the view says where the active one ends.
+    /// The length of a sealed segment's `.log`; the view has that of the active segment.
     pub(super) sealed_len: u64,
     pub(super) files: SegmentFilesRef,
     pub(super) index: Arc<SegmentIndex>,
-    /// Of a sealed segment, once somebody asked.
+    /// The largest timestamp of a sealed segment, loaded on first use.
     largest: OnceLock<LargestTimestamp>,
     pub(super) aborts: Arc<SegmentAborts>,
     pub(super) checks: Arc<IndexChecks>,
-    /// Offsets where readers have met no transactional batch.
+    /// Offsets in which readers have found no transactional batch.
     pub(super) without_transactions: Stretch<Offset>,
-    /// It was said that records are missing.
+    /// Missing records have been reported.
     told_of_gap: AtomicBool,
 }
 
-/// Shared between the active segment and what becomes of it when it is sealed.
+/// Shared between an active segment and its sealed form.
 pub(super) type SegmentFilesRef = Arc<SegmentFiles>;
 
 /// Largest timestamp in a segment and the last offset of the batch that first reached it.
@@ -64,12 +73,12 @@ pub(super) struct LargestTimestamp {
 }
 
 impl LargestTimestamp {
-    /// As the last entry of the time index of the segment at `base` says.
+    /// From the last time index entry of the segment at `base_offset`.
     pub(super) fn by_entry(last: Option<TimeEntry>, base: Offset) -> Self {
         last.map_or(Self::none(base), |TimeEntry { timestamp, offset }| Self { timestamp, offset })
     }
 
-    /// Of no records at all.
+    /// For a segment without timestamps.
     pub(super) const fn none(base: Offset) -> Self {
         Self { timestamp: Timestamp::NONE, offset: base }
     }
@@ -107,14 +116,15 @@ impl Segment {
         Self { largest: OnceLock::from(largest), ..Self::new(base, files, index, sealed_len) }
     }
 
-    /// The same files with so many entries of their indexes, and nothing known of aborted transactions.
+    /// Returns a segment with the same files, these index entry counts and no transaction index
+    /// state.
     pub(super) fn with_entries(&self, counts: EntryCounts) -> Self {
         let index = Arc::new(SegmentIndex::new(self.base, counts));
         Self::new(self.base, Arc::clone(&self.files), index, self.sealed_len)
     }
 
-    /// Its first `len` bytes, which end at offset `end`, and their indexes are taken from disk
-    /// without a scan. Readers verify what they rely on.
+    /// Marks the first `len` bytes, which end at offset `end`, and their indexes as loaded without
+    /// a scan. Readers verify what they use.
     pub(super) fn set_preexisting(&self, len: u64, end: Offset, has_transaction_index: bool) {
         self.set_unscanned(len);
         if len > 0 {
@@ -132,25 +142,24 @@ impl Segment {
         }
     }
 
-    /// Nobody has looked at the batch headers in its first `len` bytes since the log was opened.
+    /// Marks the batch headers in the first `len` bytes as unchecked in this run.
     pub(super) fn set_unscanned(&self, len: u64) {
         self.checks.unscanned_len.get_or_init(|| len);
     }
 
-    /// Shares what is known of the files of `other`, which this segment succeeds.
+    /// Shares the verification state of `other`, which this segment replaces.
     pub(super) fn inheriting(self, other: &Self) -> Self {
         Self { aborts: Arc::clone(&other.aborts), checks: Arc::clone(&other.checks), ..self }
     }
 
-    /// Somebody reads at `from`, in this segment, and finds the next batch in a later one: nothing but compaction leaves a log like
-    /// that. Said once.
+    /// Reports, once, that a read at `from` found its next batch in a later segment. Only
+    /// compaction can cause that legitimately.
     pub(super) fn tell_of_gap(&self, from: Offset) {
         if !self.told_of_gap.swap(true, Ordering::Relaxed) {
             self.files.report_gap(from);
         }
     }
 
-    /// The segment's `.log`.
     pub(super) fn open_log(&self, access: Access) -> io::Result<Arc<dyn File>> {
         self.files.open_for(access, FileKind::Log)
     }
@@ -166,7 +175,7 @@ impl Segment {
         Ok(self.files.with_map(FileKind::TimeIndex, file, Access::Blocking))
     }
 
-    /// The first batch below `end` whose last offset is at or above `offset`.
+    /// Finds the first batch before position `end` whose last offset is at or above `offset`.
     pub(super) fn find(
         &self,
         offset: Offset,
@@ -176,7 +185,7 @@ impl Segment {
         first_reaching(&mut self.scan_from(offset, end, access)?, offset)
     }
 
-    /// The starts of batches up to `end`, from the last index entry at or below `offset` on.
+    /// Starts a header scan up to position `end`, at the last index entry at or below `offset`.
     pub(super) fn scan_from(
         &self,
         offset: Offset,
@@ -187,8 +196,8 @@ impl Segment {
         self.scan_by_index(self.open_log(access)?, (offset, end), access, open_index)
     }
 
-    /// As [`Segment::scan_from`], for one look: through a descriptor that goes with the scan. From the base on the index is not
-    /// asked. Blocks.
+    /// As [`Segment::scan_from`], but with descriptors that are closed with the scan. A scan from
+    /// the base offset does not use the index. Blocks.
     pub(super) fn scan_once(&self, offset: Offset, end: u64) -> io::Result<StartScan> {
         let log = self.files.open_once(FileKind::Log)?;
         if offset <= self.base {
@@ -201,8 +210,8 @@ impl Segment {
         self.scan_by_index(log, (offset, end), Access::Blocking, open_index)
     }
 
-    /// Largest timestamp of a sealed segment, from its closing time index entry; see also
-    /// [`Segment::verified_largest`]. Blocks the first time.
+    /// The largest timestamp of a sealed segment, from its final time index entry; see also
+    /// [`Segment::verified_largest`]. The first call blocks.
     pub(super) fn largest_timestamp(&self) -> io::Result<LargestTimestamp> {
         if let Some(known) = self.largest.get() {
             return Ok(*known);
@@ -212,7 +221,7 @@ impl Segment {
     }
 }
 
-/// The next batch whose last offset is at or above `offset`.
+/// Advances to the first batch whose last offset is at or above `offset`.
 pub(super) fn first_reaching(
     scan: &mut StartScan,
     offset: Offset,
@@ -225,7 +234,7 @@ pub(super) fn first_reaching(
     Ok(None)
 }
 
-/// The segments of a log in order: sealed ones, then the one that is appended to.
+/// The segments of a log in order: the sealed ones, then the active one.
 #[derive(Debug)]
 pub(super) struct SegmentList {
     pub(super) sealed: Vec<Arc<Segment>>,
@@ -240,7 +249,8 @@ impl SegmentList {
         Self { sealed, active, sealed_bytes }
     }
 
-    /// Number of the segment with the largest base at or below `offset`; the active one has the number `sealed.len()`.
+    /// The number of the segment with the largest base offset at or below `offset`. The active
+    /// segment has the number `sealed.len()`.
     pub(super) fn number_of(&self, offset: Offset) -> usize {
         if offset >= self.active.base {
             return self.sealed.len();
@@ -248,12 +258,11 @@ impl SegmentList {
         self.sealed.partition_point(|segment| segment.base <= offset).saturating_sub(1)
     }
 
-    /// The segments that hold `offset` and all behind it, with their numbers.
+    /// Iterates over the segment that contains `offset` and all later ones, with their numbers.
     pub(super) fn holding(&self, offset: Offset) -> impl Iterator<Item = (usize, &Segment)> {
         (self.number_of(offset)..=self.sealed.len()).map(|number| (number, &self[number]))
     }
 
-    /// Segment number `number`.
     pub(super) fn get(&self, number: usize) -> Option<&Arc<Segment>> {
         match number.cmp(&self.sealed.len()) {
             std::cmp::Ordering::Less => self.sealed.get(number),
@@ -267,6 +276,6 @@ impl Index<usize> for SegmentList {
     type Output = Segment;
 
     fn index(&self, number: usize) -> &Segment {
-        self.get(number).expect("the number of a segment of this list")
+        self.get(number).expect("the segment number is within the list")
     }
 }

@@ -1,11 +1,15 @@
-//! A piece of memory that one appender fills while any number of readers look at what it has published.
+//! A buffer that one appender fills while any number of readers access its published prefix.
 //!
-//! This is the only file of the engine with `unsafe` code. The argument, once for all of it:
-//! * The memory belongs to one [`Chunk`] and lives as long; it is zeroed when allocated, so every byte is initialised.
-//! * `published` divides it. Bytes below are never written again while the chunk lives; bytes at or above it are reached
-//!   through the one [`ChunkWriter`] alone, which is not `Clone` and hands them out under `&mut self`.
-//! * `published` only grows. It is stored with release order after the bytes below it were written, and loaded with
-//!   acquire order before they are read, so a reader sees them whole, on whatever way it came to the chunk.
+//! This is the only file of the log engine with `unsafe` code. Its safety rests on three
+//! invariants:
+//! * The memory belongs to one [`Chunk`] and lives as long. It is zeroed on allocation, so every
+//!   byte is initialised.
+//! * Bytes below `published` are never written again while the chunk lives. Bytes at or above it
+//!   are reachable only through the single [`ChunkWriter`], which is not `Clone` and exposes them
+//!   under `&mut self`.
+//! * `published` only grows. It is stored with release ordering after the bytes below it were
+//!   written, and loaded with acquire ordering before they are read, so a reader sees them complete
+//!   however it obtained the chunk.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::fmt;
@@ -19,23 +23,25 @@ use bytes::Bytes;
 
 use super::pool::Lease;
 
-/// Owned, initialised memory without an opinion on who reads or writes it.
+/// An owned, initialised allocation. It does not synchronize access.
 pub(in crate::log) struct Memory {
     start: NonNull<u8>,
     layout: Layout,
 }
 
-// SAFETY: the memory is owned and reached only through `Chunk` and `ChunkWriter`, whose rules stand in the module header.
+// SAFETY: the memory is owned, and accessed only through `Chunk` and `ChunkWriter` under the
+// invariants in the module header.
 unsafe impl Send for Memory {}
 // SAFETY: as above.
 unsafe impl Sync for Memory {}
 
 impl Memory {
-    /// What an allocator gives without being asked. Chunks are powers of two but for its few bytes before each: were they
-    /// aligned to pages as well, a gap of nearly a page would lie before each, which is more than the smallest ones have.
+    /// The allocator's natural alignment. Chunk sizes are powers of two, and the allocator puts a
+    /// small header before each, so page alignment would waste nearly a page per chunk: more than
+    /// the smallest chunks hold.
     const ALIGN: usize = 16;
 
-    /// `capacity` zero bytes.
+    /// Allocates `capacity` zeroed bytes.
     pub(in crate::log) fn zeroed(capacity: usize) -> Self {
         let layout = Layout::from_size_align(capacity.max(1), Self::ALIGN)
             .expect("chunks are far smaller than the address space");
@@ -45,7 +51,6 @@ impl Memory {
         Self { start, layout }
     }
 
-    /// Bytes it holds.
     pub(in crate::log) fn capacity(&self) -> usize {
         self.layout.size()
     }
@@ -58,7 +63,8 @@ impl Drop for Memory {
     }
 }
 
-/// Memory shared between its writer and its readers. Goes back to its pool when the last of them is gone.
+/// Memory shared between its writer and its readers. Returns to its pool when the last reference is
+/// dropped.
 pub(in crate::log) struct Chunk {
     lease: Lease,
     published: AtomicUsize,
@@ -75,15 +81,15 @@ impl Chunk {
     /// What the writer has published.
     pub(in crate::log) fn published(&self) -> &[u8] {
         let len = self.published.load(Ordering::Acquire);
-        // SAFETY: `len` never exceeds the capacity (`ChunkWriter::publish` checks), the bytes are initialised and, being
-        // below `published`, not written while the chunk lives.
+        // SAFETY: `len` never exceeds the capacity (`ChunkWriter::publish` checks), the bytes are
+        // initialised and, being below `published`, not written while the chunk lives.
         unsafe { slice::from_raw_parts(self.lease.memory().start.as_ptr(), len) }
     }
 
-    /// Published bytes that keep the chunk alive.
+    /// Returns published bytes as a [`Bytes`] that keeps the chunk alive.
     ///
     /// # Panics
-    /// If `range` reaches beyond what is published: the view it comes from would be wrong.
+    /// If `range` extends beyond the published bytes, which means that the view is wrong.
     pub(in crate::log) fn share(self: &Arc<Self>, range: Range<usize>) -> Bytes {
         assert!(range.start <= range.end && range.end <= self.published.load(Ordering::Acquire));
         Bytes::from_owner(SharedRange { chunk: Arc::clone(self), range })
@@ -108,12 +114,10 @@ pub(in crate::log) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// A chunk with nothing in it.
     pub(in crate::log) fn new(lease: Lease) -> Self {
         Self { chunk: Arc::new(Chunk { lease, published: AtomicUsize::new(0) }) }
     }
 
-    /// The chunk for readers.
     pub(in crate::log) fn chunk(&self) -> &Arc<Chunk> {
         &self.chunk
     }
@@ -123,22 +127,23 @@ impl ChunkWriter {
         self.chunk.lease.memory().capacity() - self.chunk.published.load(Ordering::Relaxed)
     }
 
-    /// The memory behind what is published. What is written there stays private until [`ChunkWriter::publish`].
+    /// The unpublished rest of the chunk. Writes to it are invisible until
+    /// [`ChunkWriter::publish`].
     pub(in crate::log) fn free(&mut self) -> &mut [u8] {
         let memory = self.chunk.lease.memory();
         let published = self.chunk.published.load(Ordering::Relaxed);
-        // SAFETY: `published` is at most the capacity; the range behind it is initialised, and nobody else reaches it:
-        // readers stop at `published`, and `&mut self` of the only writer is held as long as the slice.
+        // SAFETY: `published` is at most the capacity, and the range after it is initialised and
+        // not aliased: readers stop at `published`, and the slice borrows the only writer mutably.
         unsafe {
             let start = memory.start.as_ptr().add(published);
             slice::from_raw_parts_mut(start, memory.capacity() - published)
         }
     }
 
-    /// Lets readers see the next `len` bytes, which are then never written again.
+    /// Makes the next `len` bytes visible to readers, and immutable.
     ///
     /// # Panics
-    /// If fewer are free.
+    /// If fewer bytes are free.
     pub(in crate::log) fn publish(&mut self, len: usize) {
         assert!(len <= self.free_len());
         self.chunk.published.fetch_add(len, Ordering::Release);
@@ -155,7 +160,7 @@ mod tests {
 
     fn writer(capacity: usize) -> ChunkWriter {
         let pool = TailPool::new(ByteBudget::new(64 << 20));
-        ChunkWriter::new(pool.lease(capacity).expect("the budget has room"))
+        ChunkWriter::new(pool.lease(capacity).expect("the budget suffices"))
     }
 
     #[test]

@@ -1,10 +1,13 @@
-//! The newest bytes of the active segment in memory, addressed by file position.
+//! The tail cache: the newest bytes of the active segment in memory, addressed by file position.
 //!
-//! [`TailWriter`] belongs to the log's appender; readers hold an [`Arc<Tail>`](Tail), an immutable list of chunks that is
-//! replaced when a chunk is begun or dropped. How far they may read is said by the view, not here. A batch never spans two
-//! chunks, so a scan of batch headers stays within one.
+//! The [`TailWriter`] belongs to the log's appender. Readers hold an [`Arc<Tail>`](Tail), an
+//! immutable list of chunks that is replaced whenever a chunk is added or dropped; their view
+//! determines how far they may read. A batch never spans two chunks, so a scan of batch headers
+//! stays within one.
 //!
-//! A tail is kept only while somebody reads the log: the copy into it goes to memory that no cache of the processor holds.
+//! The cache is filled only while the log has readers, because copying into memory that is not in
+//! the CPU cache is expensive. `chunk` is the single-writer buffer, and `pool` the broker-wide
+//! allocator for chunks.
 
 pub(super) mod chunk;
 pub(super) mod pool;
@@ -19,21 +22,22 @@ use self::pool::{CHUNK_BYTES_FIRST, CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, TailPool};
 use super::slice::Part;
 use crate::types::{Offset, Timestamp};
 
-/// Most bytes of one log in memory; older chunks are dropped.
+/// Maximum cached bytes per log; older chunks are dropped.
 const TAIL_BYTES_MAX: usize = 4 << 20;
-/// After so many bytes without a read there is no tail until the next one. A consumer that keeps up asks more often: this is what it
-/// takes of a partition at a time (`max.partition.fetch.bytes`).
+/// After this many bytes are appended without a read, caching stops until the next read. A consumer
+/// that keeps up fetches more often: this is the default `max.partition.fetch.bytes`.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
 /// A chunk filled faster than this is followed by one of twice its size.
 const FAST_FILL_MS: i64 = 1_000;
 /// A chunk filled slower than this is followed by one of half its size.
 const SLOW_FILL_MS: i64 = 10_000;
 
-/// Chunks in order and without gaps; the last one ends where the view says the segment ends.
+/// Contiguous chunks in order; the last one ends at the view's end of the active segment.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     chunks: SmallVec<[TailChunk; 4]>,
-    /// Set by readers, cleared by the appender. A hint: one that is lost costs a read from the page cache.
+    /// Set by readers and cleared by the appender. Only a hint: a lost update costs a read from the
+    /// page cache.
     is_wanted: AtomicBool,
 }
 
@@ -47,18 +51,19 @@ pub(super) struct TailChunk {
 }
 
 impl Tail {
-    /// Somebody reads the log: what is appended next is worth keeping.
+    /// Records that the log has a reader, so that further appends are cached.
     pub(super) fn want(&self) {
         self.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// The chunk that holds `offset`, if the tail reaches back so far.
+    /// The chunk that contains `offset`, if it is cached.
     pub(super) fn chunk_of(&self, offset: Offset) -> Option<&TailChunk> {
         let after = self.chunks.partition_point(|chunk| chunk.first_offset <= offset);
         after.checked_sub(1).map(|index| &self.chunks[index])
     }
 
-    /// Appends the bytes from `start` to `end` to `parts`; false if the tail does not hold them all.
+    /// Appends the bytes from `start` to `end` to `parts`; false if the tail does not hold them
+    /// all.
     pub(super) fn share(&self, start: u64, end: u64, parts: &mut SmallVec<[Part; 2]>) -> bool {
         let after = self.chunks.partition_point(|chunk| chunk.position <= start);
         let Some(first) = after.checked_sub(1) else { return false };
@@ -77,7 +82,7 @@ impl Tail {
 }
 
 impl TailChunk {
-    /// All that is published of it; more than the view knows while an append goes on.
+    /// The published bytes, which during an append can extend beyond the view.
     pub(super) fn bytes(&self) -> &[u8] {
         self.chunk.published()
     }
@@ -91,7 +96,7 @@ pub(super) struct TailWriter {
     writer: Option<ChunkWriter>,
     next_chunk_bytes: usize,
     chunk_begun: Timestamp,
-    /// Appended since the tail was last wanted.
+    /// Bytes appended since the last read.
     unread_bytes: usize,
 }
 
@@ -113,8 +118,9 @@ impl TailWriter {
         &self.tail
     }
 
-    /// Room for one batch of `len` bytes that will lie at `position` and begin with `offset`. Private until
-    /// [`TailWriter::publish`]. `None` if there is no memory or no reader: then the tail is empty from now on.
+    /// Returns a buffer for a batch of `len` bytes with this file position and base offset. It is
+    /// invisible until [`TailWriter::publish`]. Without memory or readers, clears the cache and
+    /// returns `None`.
     pub(super) fn room(
         &mut self,
         len: usize,
@@ -136,21 +142,21 @@ impl TailWriter {
         self.writer.as_mut().map(|writer| &mut writer.free()[..len])
     }
 
-    /// Makes the next `len` bytes of the room readable.
+    /// Makes the next `len` bytes of the buffer readable.
     pub(super) fn publish(&mut self, len: usize) {
         if let Some(writer) = &mut self.writer {
             writer.publish(len);
         }
     }
 
-    /// Forgets everything; chunks go back to the pool once their readers are done.
+    /// Empties the cache. Chunks return to the pool once their readers have finished.
     pub(super) fn clear(&mut self) {
         if self.writer.take().is_some() {
             self.tail = Arc::default();
         }
     }
 
-    /// As [`TailWriter::clear`]; and what no log uses goes back to the system.
+    /// As [`TailWriter::clear`], and also frees the pool's unused memory.
     pub(super) fn give_back(&mut self) {
         self.clear();
         self.pool.trim();
@@ -160,7 +166,8 @@ impl TailWriter {
         self.adapt_chunk_size(now);
         let wanted = self.next_chunk_bytes.max(len);
         let lease = self.pool.lease(wanted).or_else(|| {
-            // The oldest own chunks may be what is missing; the batch itself is never refused for lack of memory.
+            // Dropping this log's own chunks may free enough memory. The append itself never fails
+            // for lack of it.
             self.clear();
             self.pool.lease(len)
         });
@@ -191,7 +198,7 @@ impl TailWriter {
 }
 
 impl Tail {
-    /// The same with one more chunk, without the oldest ones that are too many.
+    /// Returns a copy with `last` added and the chunks beyond the size limit removed.
     fn with(&self, last: TailChunk) -> Self {
         let keep_from = last.position.saturating_sub(TAIL_BYTES_MAX as u64);
         let kept = self.chunks.iter().filter(|chunk| chunk.position >= keep_from);

@@ -1,8 +1,8 @@
-//! Memory for the tails of all logs of a broker.
+//! The memory pool for the tail caches of all logs of a broker.
 //!
-//! Chunks come back here when the last reader lets go of them and are lent again as they are: their pages are already
-//! backed by memory, so filling one costs no page faults. Owned by the broker, shared by every log; the lock is held for a
-//! push or a pop.
+//! A chunk returns here when its last reader drops it, and is reused as it is: its pages are
+//! already resident, so filling it causes no page faults. The lock is held only for a push or a
+//! pop.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use super::chunk::Memory;
 use crate::env::{ByteBudget, BytePermit, Pool};
 use crate::log::producer_state::ProducerMemory;
 
-/// First chunk of a log in bytes: of many partitions most get a few records now and then.
+/// The size of a log's first chunk. It is small because most partitions receive few records.
 pub(in crate::log) const CHUNK_BYTES_FIRST: usize = 1 << 10;
-/// Smallest chunk behind the first one, in bytes.
+/// The minimum size of later chunks.
 pub(in crate::log) const CHUNK_BYTES_MIN: usize = 16 << 10;
-/// Largest chunk in bytes, but for a single batch that is larger.
+/// The maximum chunk size, except for a single larger batch.
 pub(in crate::log) const CHUNK_BYTES_MAX: usize = 1 << 20;
 
 /// Sizes of pooled chunks: 1 KiB, doubling, to 1 MiB.
 const CLASSES: usize = 11;
-/// Most bytes kept for the next taker while nobody uses them.
+/// Maximum bytes of unused chunks that are kept for reuse.
 const FREE_BYTES_MAX: usize = 16 << 20;
 
-/// Lends memory to the tails of logs; all it holds is counted against one budget.
+/// Leases chunks to tail caches. All its memory counts against one budget.
 pub struct TailPool {
     budget: Arc<ByteBudget>,
     free: Mutex<FreeChunks>,
-    /// Here because this is how every log of a broker gets at the budget.
+    /// Stored here because this pool is how every log of a broker reaches the memory budget.
     producers: Arc<ProducerMemory>,
 }
 
@@ -39,7 +39,7 @@ struct FreeChunks {
     bytes: usize,
 }
 
-/// Memory together with its share of the budget.
+/// An allocation with its permit.
 struct Counted {
     memory: Memory,
     _permit: BytePermit,
@@ -61,23 +61,23 @@ impl TailPool {
         })
     }
 
-    /// The memory of the producer state of the same logs.
+    /// The producer state pool of the same logs.
     pub(crate) fn producer_memory(&self) -> &Arc<ProducerMemory> {
         &self.producers
     }
 
-    /// Bytes held, lent or free.
+    /// Bytes allocated, both leased and free.
     pub fn held_bytes(&self) -> usize {
         self.budget.used_bytes()
     }
 
-    /// Gives back what nobody uses.
+    /// Frees all unused chunks.
     pub fn trim(&self) {
         let free = std::mem::take(&mut *self.free.lock());
         drop(free);
     }
 
-    /// Memory for at least `len` bytes, or `None` if the budget has no room.
+    /// Leases a chunk of at least `len` bytes; `None` if the budget is exhausted.
     pub(in crate::log) fn lease(self: &Arc<Self>, len: usize) -> Option<Lease> {
         if self.budget.is_short() {
             self.trim();
@@ -87,7 +87,7 @@ impl TailPool {
             return Some(Lease { counted: Some(counted), pool: Arc::clone(self) });
         }
         let counted = self.allocate(capacity).or_else(|| {
-            // What is free in other sizes may be what is missing.
+            // Freeing unused chunks of other sizes may release enough budget.
             self.trim();
             self.allocate(capacity)
         })?;
@@ -114,7 +114,8 @@ impl FreeChunks {
         Some(counted)
     }
 
-    /// Keeps the memory, or hands it back if it has no class or there is enough.
+    /// Keeps the allocation for reuse, or returns it if it has no size class or enough is kept
+    /// already.
     fn push(&mut self, counted: Counted) -> Option<Counted> {
         let capacity = counted.memory.capacity();
         match class_of(capacity) {
@@ -128,7 +129,7 @@ impl FreeChunks {
     }
 }
 
-/// Memory lent by a pool; dropping it gives it back.
+/// A leased allocation, which returns to the pool on drop.
 pub(in crate::log) struct Lease {
     /// `None` only while being dropped.
     counted: Option<Counted>,
@@ -170,7 +171,7 @@ mod tests {
     fn memory_comes_back_and_is_lent_again() {
         let budget = ByteBudget::new(4 << 20);
         let pool = TailPool::new(Arc::clone(&budget));
-        let lease = pool.lease(20_000).expect("room for 32 KiB");
+        let lease = pool.lease(20_000).expect("the budget has 32 KiB");
         let start = std::ptr::from_ref(lease.memory()).cast::<u8>();
         assert!(!start.is_null());
         assert_eq!(budget.used_bytes(), 32 << 10);
@@ -191,13 +192,13 @@ mod tests {
         assert!(pool.lease(16 << 10).is_none());
         assert_eq!(budget.used_bytes(), 1 << 20);
         drop(all);
-        assert!(pool.lease(16 << 10).is_some(), "free memory of another size makes room");
+        assert!(pool.lease(16 << 10).is_some(), "unused chunks of another size are freed");
     }
 
     #[test]
     fn a_batch_larger_than_a_chunk_gets_exactly_its_size() {
         let pool = TailPool::new(ByteBudget::new(64 << 20));
-        let lease = pool.lease((1 << 20) + 1).expect("room");
+        let lease = pool.lease((1 << 20) + 1).expect("the budget suffices");
         assert_eq!(lease.memory().capacity(), (1 << 20) + 1);
         drop(lease);
         assert_eq!(pool.held_bytes(), 0, "odd sizes are not kept");

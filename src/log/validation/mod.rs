@@ -1,13 +1,15 @@
-//! Checks of a batch from a client, before any lock is taken (Kafka's `ProduceRequest.validateRecords`, `LogValidator` and
-//! the checks of `UnifiedLog` that need no state). Pure functions over bytes, for any thread.
+//! Stateless validation of a produced batch, before any lock is taken (Kafka's
+//! `ProduceRequest.validateRecords`, `LogValidator` and the stateless checks of `UnifiedLog`). Pure
+//! functions over bytes, for any thread.
 //!
-//! Order and error classes are Kafka's: one batch of magic 2 · codec allowed, which is all that [`check_form`] looks at · base
-//! offset 0 · size · checksum · codec known · counts, flags · every record · rewriting, if the topic wants another codec · size
-//! against the segment. Texts are Kafka's without the name of the partition, which is not known here.
+//! The order of checks and the error classes are Kafka's: exactly one magic 2 batch and an allowed
+//! codec ([`validate_framing`]), base offset 0, size, checksum, known codec, counts and flags,
+//! every record (`records`), recompression if the topic requires another codec (`rewrite`), and
+//! size against the segment. Error texts are Kafka's, without the partition name.
 //!
-//! Stricter than Kafka: bytes behind the batch are refused even where they are no whole batch (Kafka drops them), and
-//! varints must fit their type. Where the offsets inside an uncompressed batch are not 0, 1, 2, ..., the batch is rewritten,
-//! as Kafka does for compressed ones only.
+//! Stricter than Kafka: trailing bytes are rejected even if they are not a whole batch (Kafka drops
+//! them), and varints must fit their type. An uncompressed batch whose offset deltas are not 0, 1,
+//! 2, ... is rewritten, which Kafka does only for compressed ones.
 
 mod records;
 mod rewrite;
@@ -43,13 +45,13 @@ const COMPACTED_RATIO_MAX: usize = 128;
 /// See [`COMPACTED_RATIO_MAX`].
 const COMPACTED_BYTES_MIN: usize = 256 << 20;
 
-/// `max.decompressed.message.bytes` unless set: no limit beyond the array that Kafka can allocate.
+/// The default of `max.decompressed.message.bytes`: the largest array that Kafka can allocate.
 const RECORD_BYTES_UNLIMITED: i32 = i32::MAX - 8;
 
-/// Most work on a compressed batch that [`check_batch_inline`] does: about half a millisecond.
+/// The most that [`validate_batch_inline`] decompresses: about half a millisecond of work.
 const INLINE_DECOMPRESSED_MAX: usize = 512 << 10;
 
-/// Compressed batches above this go to the pool without a try.
+/// Larger compressed batches go directly to the CPU pool.
 const INLINE_COMPRESSED_MAX: usize = 64 << 10;
 
 /// What a batch must satisfy in one topic.
@@ -64,17 +66,17 @@ pub struct BatchRules {
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
     pub compression: TargetCodec,
-    /// Level of a codec that the topic fixes.
+    /// The level for a codec that the topic specifies.
     pub compression_level: i32,
-    /// Most bytes a batch may decompress to.
+    /// The maximum decompressed size of a batch.
     pub decompressed_bytes_max: usize,
-    /// Largest record of a compressed batch.
+    /// The maximum size of a record in a compressed batch.
     pub max_decompressed_message_bytes: i32,
-    /// Whether the records of a batch are walked where its header may be trusted.
+    /// Whether records are validated even if the header would suffice.
     pub validation: Validation,
     /// Produce before v7 may not carry zstd.
     pub zstd_allowed: bool,
-    /// Where the memory of batches that are decompressed or rewritten counts; nowhere for `None`.
+    /// The budget for decompression and rewriting; `None` for no accounting.
     pub memory: Option<Arc<ByteBudget>>,
 }
 
@@ -101,8 +103,9 @@ impl BatchRules {
         }
     }
 
-    /// True if nothing that these rules ask for can only be seen in the records themselves (`highwater.validation=fast`).
-    /// Whatever looks wrong in the header has the records walked: the answer then names the record.
+    /// True if the header alone suffices to check these rules (`highwater.validation=fast`). If the
+    /// header looks wrong, the records are validated, so that the response can name the offending
+    /// one.
     fn header_suffices(&self, header: &BatchHeader, now: Timestamp) -> bool {
         let Ok(codec) = header.codec() else { return false };
         let times_pass = self.timestamp_type == TimestampType::LogAppendTime
@@ -124,7 +127,7 @@ impl BatchRules {
         now.get().saturating_add(self.timestamp_after_max_ms)
     }
 
-    /// Reads the records of a client within these rules, decompressing at most `limit` bytes.
+    /// Creates a record reader under these rules that decompresses at most `limit` bytes.
     fn reader<'a>(
         &'a self,
         header: &BatchHeader,
@@ -136,7 +139,7 @@ impl BatchRules {
         Ok(reader.with_record_bytes_max(record_bytes_max).with_budget(self.memory.as_ref()))
     }
 
-    /// What batches in `codec` are to be stored with, if not as they are.
+    /// The compression to store a batch in `codec` with, if it must be recompressed.
     fn recompression(&self, codec: Codec) -> Option<Compression> {
         match self.compression {
             TargetCodec::Fixed(target) if target != codec => {
@@ -147,7 +150,7 @@ impl BatchRules {
     }
 }
 
-/// Most bytes that a batch of a compacted topic may decompress to.
+/// The maximum decompressed size of a batch in a compacted topic.
 pub(super) fn compacted_bytes_max(settings: &TopicSettings) -> usize {
     let message_bytes_max = usize::try_from(settings.max_message_bytes).unwrap_or(0);
     message_bytes_max
@@ -164,44 +167,45 @@ fn compression_level(settings: &TopicSettings) -> i32 {
     }
 }
 
-/// One batch that may be appended: checked whole, only offset, leader epoch and append time are still to be set.
+/// A validated batch. The append sets only its base offset, leader epoch and log append time.
 #[derive(Clone, Debug)]
 pub struct CheckedBatch<'a> {
-    /// The header as it will be stored, but for base offset, leader epoch and, where append renews it, the checksum.
+    /// The header as it will be stored, except for the base offset, leader epoch and, with
+    /// LogAppendTime, the checksum.
     pub header: BatchHeader,
     /// Exactly one batch; borrowed from the request unless it had to be rewritten.
     pub bytes: Cow<'a, [u8]>,
-    /// Set where the topic shows the broker's time: append stamps it and renews the CRC.
+    /// Set for a LogAppendTime topic; the append stores it and recomputes the CRC.
     pub log_append_time: Option<Timestamp>,
-    /// Who has made it.
     pub origin: Origin,
 }
 
-/// Who has made a batch (Kafka's `AppendOrigin`).
+/// The source of a batch (Kafka's `AppendOrigin`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A producer, whose sequence numbers find what was lost and what came twice.
+    /// A producer, whose sequence numbers are checked for gaps and duplicates.
     Client(Admission),
-    /// A coordinator of this broker. Its batches have producers, whose epochs count, but no sequence. It has seen to it itself
-    /// that they belong to a transaction.
+    /// A coordinator of this broker. Producer epochs are checked, but there are no sequence
+    /// numbers, and the coordinator has verified the transaction itself.
     Coordinator,
-    /// The coordinator of a transaction under these rules, which ends it.
+    /// A transaction marker from the transaction coordinator, with this transaction version.
     Marker(TransactionVersion),
 }
 
-/// What lets a transactional batch of a client into the log.
+/// The transaction verification status of a client's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// The transaction is open here already, or the batch is not let in.
+    /// Not verified: accepted only if the transaction is already open in this partition.
     Open,
-    /// The coordinator has taken the partition into the transaction since the guard was given; a marker would have voided it.
+    /// The coordinator has confirmed the partition since this guard was issued. A marker
+    /// invalidates the guard.
     Joined(JoinGuard),
-    /// Nobody asks (`transaction.partition.verification.enable` is off).
+    /// Verification is disabled (`transaction.partition.verification.enable`).
     Unverified,
 }
 
 impl CheckedBatch<'_> {
-    /// The same in a topic that shows the broker's time (LogAppendTime).
+    /// Sets the log append time, for a LogAppendTime topic.
     #[must_use]
     pub fn stamped(mut self, now: Timestamp) -> Self {
         self.header = self.header.with_timestamps(TimestampType::LogAppendTime, now);
@@ -209,17 +213,18 @@ impl CheckedBatch<'_> {
         self
     }
 
-    /// Copies the batch to its place in the log, with what the leader sets.
+    /// Copies the batch into `to`, with the fields that the leader assigns.
     ///
     /// # Panics
-    /// If `to` has not the length of the batch.
+    /// If `to` does not have the length of the batch.
     pub fn write_to(&self, to: &mut [u8], base_offset: Offset, epoch: LeaderEpoch) {
         let (head, records) = self.stored(base_offset, epoch);
         to[..HEADER_LEN].copy_from_slice(&head);
         to[HEADER_LEN..].copy_from_slice(records);
     }
 
-    /// The batch as it lies in the log: its header with what the leader sets, and the records behind it, which are not copied.
+    /// Returns the batch as it is stored: a copy of the header with the fields that the leader
+    /// assigns, and the borrowed records.
     pub fn stored(&self, base_offset: Offset, epoch: LeaderEpoch) -> ([u8; HEADER_LEN], &[u8]) {
         let (head, records) =
             self.bytes.split_first_chunk().expect("checked batches have a header");
@@ -232,54 +237,49 @@ impl CheckedBatch<'_> {
     }
 }
 
-/// Why a batch is refused; one variant per Kafka error code that it leads to.
+/// Why a batch is rejected. Each variant maps to one Kafka error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchRejection {
     /// CORRUPT_MESSAGE.
     #[error("{0}")]
     Corrupt(String),
-    /// INVALID_RECORD: the bytes are not just one batch of magic 2, which is seen before a log is asked.
+    /// INVALID_RECORD: the bytes are not exactly one magic 2 batch. Detected before the partition
+    /// is looked up.
     #[error("{0}")]
     NotOneBatch(String),
     /// INVALID_RECORD, with (index in the batch, reason) of the offending records.
     #[error("{reason}")]
-    InvalidRecord {
-        /// For the whole batch.
-        reason: String,
-        /// Per record.
-        records: Vec<(i32, String)>,
-    },
+    InvalidRecord { reason: String, records: Vec<(i32, String)> },
     /// INVALID_TIMESTAMP, as above.
     #[error("{reason}")]
-    InvalidTimestamp {
-        /// For the whole batch.
-        reason: String,
-        /// Per record.
-        records: Vec<(i32, String)>,
-    },
+    InvalidTimestamp { reason: String, records: Vec<(i32, String)> },
     /// MESSAGE_TOO_LARGE.
     #[error("{0}")]
     TooLarge(String),
     /// RECORD_LIST_TOO_LARGE.
     #[error("{0}")]
     LargerThanSegment(String),
-    /// UNSUPPORTED_COMPRESSION_TYPE: a codec that the version of the request may not carry, which is seen before a log is asked.
+    /// UNSUPPORTED_COMPRESSION_TYPE: the request version does not allow the codec. Detected before
+    /// the partition is looked up.
     #[error("{0}")]
     UnsupportedCompression(String),
-    /// UNSUPPORTED_COMPRESSION_TYPE: there is no such codec. Kafka fails here with UNKNOWN_SERVER_ERROR, which says less.
+    /// UNSUPPORTED_COMPRESSION_TYPE: the codec is unknown. Kafka returns the less specific
+    /// UNKNOWN_SERVER_ERROR.
     #[error("{0}")]
     UnknownCodec(String),
-    /// KAFKA_STORAGE_ERROR: the client comes again.
-    #[error("there is no memory for the records of the batch now (highwater.memory.bytes)")]
+    /// KAFKA_STORAGE_ERROR, which the client retries.
+    #[error(
+        "the memory budget is exhausted; cannot validate the batch now (highwater.memory.bytes)"
+    )]
     NoMemory,
 }
 
-/// Ends the message of a refusal by a limit that Kafka does not have. The variants of
-/// [`BatchRejection`] are released, so the text carries the distinction.
+/// The suffix of the message for a limit that Kafka does not have. [`BatchRejection`] cannot gain
+/// variants, so the text carries the distinction.
 const OWN_LIMIT: &str = "; this limit is independent of max.message.bytes: send smaller batches";
 
 impl BatchRejection {
-    /// True if Kafka would have taken the batch, so that client and operator must be told why not.
+    /// True if Kafka would have accepted the batch, so that client and operator need the reason.
     pub(crate) fn is_own_limit(&self) -> bool {
         matches!(self, Self::TooLarge(message) if message.ends_with(OWN_LIMIT))
     }
@@ -297,7 +297,8 @@ impl From<ReadRecordError> for BatchRejection {
             | ReadRecordError::Decompress(DecompressError::TooLarge { .. }) => {
                 Self::TooLarge(format!("{error}{OWN_LIMIT}"))
             }
-            // A right checksum means that the client sent it so: to send it again would not help, as CORRUPT_MESSAGE suggests.
+            // The checksum is valid, so the client sent these bytes. CORRUPT_MESSAGE would suggest
+            // a retry, which cannot help.
             ReadRecordError::Damage(_)
             | ReadRecordError::Codec(_)
             | ReadRecordError::Decompress(_)
@@ -306,9 +307,10 @@ impl From<ReadRecordError> for BatchRejection {
     }
 }
 
-/// Checks the `records` field of one partition of a Produce request: exactly one batch of magic 2, CRC, counts, codec,
-/// every record. Never panics; decompresses at most `decompressed_bytes_max`, and holds no more of it at a time than the
-/// largest record, unless the batch must be rewritten.
+/// Validates the `records` field of one partition of a Produce request: exactly one magic 2 batch,
+/// its CRC, counts, codec and every record. Never panics. Decompresses at most
+/// `decompressed_bytes_max`, and buffers no more than the largest record unless the batch must be
+/// rewritten.
 pub fn check_batch<'a>(
     records: &'a [u8],
     rules: &BatchRules,
@@ -328,8 +330,8 @@ fn warn_of_own_limit(rejection: &BatchRejection, now: Timestamp) {
     }
 }
 
-/// As [`check_batch`], for a thread that must not work long: `None` where the batch is large and compressed, decompresses to
-/// much, or is to be stored in another codec. The caller then gives it to a thread that may take its time.
+/// As [`validate_batch`], for an async thread. Returns `None` if the batch is large and compressed,
+/// expands too much, or needs recompression; the caller then validates it on the CPU pool.
 pub fn check_batch_inline<'a>(
     records: &'a [u8],
     rules: &BatchRules,
@@ -355,7 +357,7 @@ pub fn check_batch_inline<'a>(
     Some(finish(records, header, walked, rules, now))
 }
 
-/// A guess from the header alone, at no cost: compressed, to be walked, and too large to be checked beside other work.
+/// Estimates from the header alone whether the batch is too expensive to validate inline.
 fn needs_cpu_pool(records: &[u8], rules: &BatchRules, now: Timestamp) -> bool {
     let is_work = |header: BatchHeader| {
         header.codec() != Ok(Codec::None) && !rules.header_suffices(&header, now)
@@ -363,7 +365,7 @@ fn needs_cpu_pool(records: &[u8], rules: &BatchRules, now: Timestamp) -> bool {
     records.len() > INLINE_COMPRESSED_MAX && BatchHeader::parse(records).is_some_and(is_work)
 }
 
-/// What is to be known of the records: from the header where that is enough, else from each of them.
+/// Summarizes the records from the header if that suffices, and otherwise by validating each.
 fn inspect(
     header: &BatchHeader,
     batch: &[u8],
@@ -377,8 +379,8 @@ fn inspect(
     walk(header, &batch[HEADER_LEN..], rules, now, limit)
 }
 
-/// Whether the first batch, if there is a whole one, is part of a transaction. An error where no batch can begin so (Kafka's
-/// `RequestUtils.hasTransactionalRecords`).
+/// True if the first batch is complete and transactional; an error if its framing is corrupt
+/// (Kafka's `RequestUtils.hasTransactionalRecords`).
 pub fn begins_transactional(records: &[u8]) -> Result<bool, BatchRejection> {
     match frame(records) {
         Framing::Corrupt(error) => Err(not_framed(error)),
@@ -388,8 +390,8 @@ pub fn begins_transactional(records: &[u8]) -> Result<bool, BatchRejection> {
     }
 }
 
-/// What is looked at before anybody is asked about the batch: just one, of magic 2, in a codec that the version of the request
-/// may carry (Kafka's `ProduceRequest.validateRecords`).
+/// The checks that precede the partition lookup: exactly one magic 2 batch, in a codec that the
+/// request version allows (Kafka's `ProduceRequest.validateRecords`).
 pub fn check_form(records: &[u8], zstd_allowed: bool) -> Result<BatchHeader, BatchRejection> {
     let header = only_batch(records)?;
     if header.codec() == Ok(Codec::Zstd) && !zstd_allowed {
@@ -401,7 +403,7 @@ pub fn check_form(records: &[u8], zstd_allowed: bool) -> Result<BatchHeader, Bat
     Ok(header)
 }
 
-/// Everything that the header tells.
+/// All checks that need only the header and the checksum.
 fn check_envelope(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, BatchRejection> {
     let header = check_form(records, rules.zstd_allowed)?;
     if header.base_offset != Offset::ZERO {
@@ -429,7 +431,7 @@ fn check_envelope(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, Bat
     Ok(header)
 }
 
-/// The header of the one batch of magic 2 that the bytes must be.
+/// Returns the header if the bytes are exactly one magic 2 batch.
 fn only_batch(records: &[u8]) -> Result<BatchHeader, BatchRejection> {
     let not_one = |reason: &str| Err(BatchRejection::NotOneBatch(reason.to_owned()));
     let len = match frame(records) {
@@ -488,7 +490,7 @@ fn check_counts(header: &BatchHeader) -> Result<(), BatchRejection> {
     Ok(())
 }
 
-/// Draws the sum of the walk: refuse, rewrite, correct, or take as it is.
+/// Rejects, rewrites, corrects or accepts the batch, according to the summary of its records.
 fn finish<'a>(
     records: &'a [u8],
     header: BatchHeader,
@@ -527,7 +529,8 @@ fn check_size(len: usize, rules: &BatchRules) -> Result<(), BatchRejection> {
     Ok(())
 }
 
-/// Whose time the batch shows is the topic's choice; a wrong largest timestamp would mislead every search by time.
+/// Applies the topic's timestamp type, and corrects a wrong max timestamp, which would break
+/// lookups by time.
 fn with_timestamps(
     mut bytes: Cow<'_, [u8]>,
     max_timestamp: Timestamp,

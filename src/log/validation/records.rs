@@ -1,4 +1,4 @@
-//! Checks of the records inside a batch (Kafka's `LogValidator.validateRecord`).
+//! Validates the records of a batch (Kafka's `LogValidator.validateRecord`).
 
 use super::{BatchRejection, BatchRules};
 use crate::config::TimestampType;
@@ -7,28 +7,30 @@ use crate::log::codec::reader::ReadRecordError;
 use crate::log::codec::record::Record;
 use crate::types::Timestamp;
 
-/// Most records that an answer names; Kafka names all, which a client could make us multiply a thousandfold.
+/// The maximum record errors in a response. Kafka lists all, with which a client could amplify its
+/// request a thousandfold.
 const FAULTS_LISTED_MAX: usize = 1000;
 
-/// What a walk over all records of a batch found.
+/// The result of validating all records of a batch.
 #[derive(Debug)]
 pub(super) struct Walk {
     /// Largest timestamp; −1 if no record has one.
     pub(super) max_timestamp: Timestamp,
-    /// The offsets inside are 0, 1, 2, ...
+    /// The offset deltas are 0, 1, 2, ...
     pub(super) offsets_in_order: bool,
     pub(super) faults: Faults,
 }
 
 impl Walk {
-    /// What a walk would find if the header tells the truth.
+    /// The summary that the header implies.
     pub(super) fn trusting(header: &BatchHeader) -> Self {
         let max_timestamp = header.max_timestamp;
         Self { max_timestamp, offsets_in_order: true, faults: Faults::default() }
     }
 }
 
-/// Walks the records behind the header, decompressing at most `limit` bytes. Uncompressed ones are walked where they lie.
+/// Validates the records, decompressing at most `limit` bytes. Uncompressed records are read in
+/// place.
 pub(super) fn walk(
     header: &BatchHeader,
     records: &[u8],
@@ -72,7 +74,8 @@ impl Visit {
 
     #[inline(always)]
     fn record(&mut self, record: &Record<'_>) {
-        // Of a batch that claims the broker's time this is what its records will show once the claim is cleared.
+        // If the batch claims LogAppendTime, this is the record's timestamp once that flag is
+        // cleared.
         let timestamp = self.base_timestamp.wrapping_add(record.timestamp_delta);
         if let Some(fault) = self.fault(record, timestamp) {
             self.add(fault, *record, timestamp);
@@ -94,7 +97,7 @@ impl Visit {
         (self.batch_time == TimestampType::LogAppendTime).then_some(Fault::TimestampType)
     }
 
-    /// Takes a copy, so that records without a fault are never put together in memory.
+    /// Takes the record by value, so that valid records never need to be materialized in memory.
     #[cold]
     fn add(&mut self, fault: Fault, record: Record<'_>, timestamp: i64) {
         if self.walk.faults.count(fault) {
@@ -121,7 +124,7 @@ impl Visit {
     }
 }
 
-/// What can be wrong with a well-formed record.
+/// Why a well-formed record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     NoKey,
@@ -129,7 +132,7 @@ enum Fault {
     TimestampType,
 }
 
-/// The records that a batch is refused for.
+/// The record errors of a batch.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     listed: Vec<(i32, String)>,
@@ -138,14 +141,15 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    /// Counts one more; true if there is room to list it.
+    /// Counts an error; returns true if it should also be listed.
     fn count(&mut self, fault: Fault) -> bool {
         self.total += 1;
         self.of_time |= fault != Fault::NoKey;
         self.listed.len() < FAULTS_LISTED_MAX
     }
 
-    /// One bad record refuses the batch; one bad timestamp among them makes it INVALID_TIMESTAMP.
+    /// Any invalid record rejects the batch; any invalid timestamp makes the error
+    /// INVALID_TIMESTAMP.
     pub(super) fn verdict(self) -> Result<(), BatchRejection> {
         if self.total == 0 {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Writes a batch anew: in the codec that the topic wants, with the offsets that it should have.
+//! Rewrites a batch in the topic's codec and with consecutive offsets.
 
 use super::{BatchRejection, BatchRules};
 use crate::config::{Codec, TimestampType};
@@ -12,7 +12,8 @@ use crate::types::Timestamp;
 /// The builder holds the records once as they are, and at most once more in the new codec.
 const COPIES: usize = 2;
 
-/// The same records and producer, in `compression`, at consecutive offsets.
+/// Rebuilds the batch with the same records and producer, in `compression` and at consecutive
+/// offsets.
 pub(super) fn rewrite(
     header: &BatchHeader,
     records: &[u8],
@@ -23,7 +24,7 @@ pub(super) fn rewrite(
         base_offset: header.base_offset,
         partition_leader_epoch: header.partition_leader_epoch,
         compression,
-        // A claim of the broker's time goes; whoever appends sets the right one.
+        // Clear a LogAppendTime flag from the client; the topic's timestamp type is applied later.
         timestamp_type: TimestampType::CreateTime,
         transactional: header.is_transactional(),
         control: header.is_control(),
@@ -43,6 +44,6 @@ pub(super) fn rewrite(
         let headers = record.headers.iter();
         builder.append_with_headers(Timestamp::new(timestamp), record.key, record.value, headers);
     }
-    // Out of memory: the client may come again, which CORRUPT_MESSAGE tells it.
+    // Compression ran out of memory; CORRUPT_MESSAGE makes the client retry.
     builder.build().map_err(|error| BatchRejection::Corrupt(format!("Failed to compress: {error}")))
 }

@@ -23,7 +23,8 @@ fn template(codec: Codec) -> BatchTemplate {
     BatchTemplate { compression: Compression::default_of(codec), ..BatchTemplate::default() }
 }
 
-/// Records with these timestamps and keys k0, k1, ...; values are long enough to be worth compressing.
+/// Records with these timestamps and keys k0, k1, ...; values are long enough to be worth
+/// compressing.
 fn batch_of(template: BatchTemplate, timestamps: &[i64]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(template);
     for (i, &timestamp) in timestamps.iter().enumerate() {
@@ -37,7 +38,7 @@ fn batch(codec: Codec) -> Vec<u8> {
     batch_of(template(codec), &[NOW.get(), NOW.get() + 5, NOW.get() + 3])
 }
 
-/// `batch` with bytes at `at` replaced and the checksum made right again.
+/// `batch` with the bytes at `at` replaced and the checksum recomputed.
 fn patched(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = batch.to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
@@ -129,7 +130,7 @@ fn exactly_one_batch_of_magic_2() {
 #[test]
 fn every_flipped_bit_is_refused() {
     let good = batch(Codec::None);
-    // Leader epoch and CRC aside: the leader sets the first, the second is checked through all others.
+    // Skips the leader epoch, which the leader overwrites.
     for at in (0..12).chain(16..good.len()) {
         for bit in 0..8 {
             let mut flipped = good.clone();
@@ -240,7 +241,7 @@ fn compacted_topics_want_keys() {
         let Err(BatchRejection::InvalidRecord { reason, records }) =
             check_batch(&bytes, &rules, NOW)
         else {
-            panic!("{codec:?} is taken");
+            panic!("{codec:?} was accepted");
         };
         let text = "Compacted topic cannot accept message without key";
         assert_eq!(records, (1..5).map(|i| (i, text.to_owned())).collect::<Vec<_>>());
@@ -326,7 +327,7 @@ fn a_claim_of_the_brokers_time_is_cleared_or_refused() {
 #[test]
 fn log_append_time_is_stamped_when_written() {
     for codec in CODECS {
-        // Far in the future: of no interest to such a topic.
+        // Far in the future, which a LogAppendTime topic ignores.
         let batch = batch_of(template(codec), &[NOW.get() * 2]);
         let checked = check_batch(&batch, &log_append_rules(), NOW).unwrap();
         assert_eq!(checked.log_append_time, Some(NOW));
@@ -395,7 +396,7 @@ fn what_is_rewritten_is_measured_again() {
 fn offsets_inside_are_made_consecutive() {
     let good = batch(Codec::None);
     let second = HEADER_LEN + 2 + 209; // length varint and body of the first record
-    // Behind length, attributes and the timestamp delta lies the offset delta of the second record: 1.
+    // The second record's offset delta, 1, follows its length, attributes and timestamp delta.
     let at = second + 4;
     assert_eq!(good[at], 2);
     let wrong = patched(&good, at, &[8]);
@@ -446,14 +447,18 @@ fn what_is_rewritten_counts_against_the_budget_while_it_is() {
         check_batch(&packed, &rules, NOW).map(|_| budget.used_bytes())
     };
     let budget = ByteBudget::new(16_000_000);
-    assert_eq!(rewritten(&budget), Ok(0), "given back");
+    assert_eq!(rewritten(&budget), Ok(0), "the memory is released");
     let of_others = budget.try_take(12_000_000).unwrap();
-    assert_eq!(rewritten(&budget), Err(BatchRejection::NoMemory), "as they are and packed");
+    assert_eq!(
+        rewritten(&budget),
+        Err(BatchRejection::NoMemory),
+        "needs both the plain and the compressed copy"
+    );
     assert_eq!(budget.used_bytes(), of_others.bytes());
     let never = rewritten(&ByteBudget::new(5_000_000));
     assert!(
         matches!(never, Err(BatchRejection::TooLarge(_))),
-        "nobody is to try for ever: {never:?}"
+        "the error must not be retriable: {never:?}"
     );
 }
 
@@ -514,7 +519,7 @@ fn faults_named_are_limited() {
     let rules = BatchRules { keys_required: true, ..rules() };
     let Err(BatchRejection::InvalidRecord { reason, records }) = check_batch(&bytes, &rules, NOW)
     else {
-        panic!("taken");
+        panic!("the batch was accepted");
     };
     assert_eq!(records.len(), 1000);
     assert!(reason.contains("due to 5000 record errors in total"), "{reason}");

@@ -4,8 +4,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What the first batch of a transaction shows. No two are the same in the life of the process, so that one of a transaction
-/// that has ended opens no other.
+/// The token that the first batch of a transaction must present. Guards are unique within the
+/// process, so the guard of a completed transaction cannot open another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinGuard(u64);
 

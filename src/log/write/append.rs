@@ -1,6 +1,6 @@
-//! Appending: preparation of a leader epoch, rolling, the write itself.
+//! Appends batches: prepares a new leader epoch, rolls the segment and writes the batch.
 //!
-//! Everything that can fail comes before the first change of the state, so after an error the log is as before.
+//! Everything that can fail precedes the first state change, so an error leaves the log unchanged.
 
 use std::io;
 use std::sync::Arc;
@@ -21,21 +21,21 @@ use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// Name of the file that ties a partition's directory to its topic.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// Name of the checkpoint of leader epochs.
+/// Name of the leader epoch checkpoint.
 pub(in crate::log) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Offset of the first record; of the original ones for a duplicate.
+    /// The offset of the first record; for a duplicate, that of the original.
     pub base_offset: Offset,
-    /// Exclusive end of the batch: what an acks=all reply waits for.
+    /// The exclusive end offset of the batch, which an `acks=all` response waits for.
     pub end_offset: Offset,
-    /// −1 for CreateTime topics; for a duplicate the largest time of the original, as Kafka has it.
+    /// −1 for CreateTime topics. For a duplicate it is the original's max timestamp, as in Kafka.
     pub log_append_time: Timestamp,
-    /// First offset of the log now.
+    /// The current log start offset.
     pub log_start: Offset,
-    /// The batch was there already (idempotent producer); nothing was written.
+    /// The batch is a retry by an idempotent producer; nothing was written.
     pub duplicate: bool,
 }
 
@@ -45,8 +45,9 @@ impl Log {
         self.has_metadata && !self.directory_is_new && !self.epochs.is_newer(epoch)
     }
 
-    /// Writes and syncs what must be on disk before the first append of a log (its directory, `partition.metadata`) and of a leader
-    /// epoch (`leader-epoch-checkpoint`). Blocks on the disk; [`Log::append`] does it itself when nobody has before.
+    /// Writes and syncs what must be durable before the first append to a log (its directory and
+    /// `partition.metadata`) and before the first append in a leader epoch
+    /// (`leader-epoch-checkpoint`). Blocks. [`Log::append`] calls it if the caller has not.
     pub fn prepare(&mut self, epoch: LeaderEpoch) -> Result<(), AppendError> {
         if self.is_prepared(epoch) {
             return Ok(());
@@ -66,7 +67,8 @@ impl Log {
         if epochs != self.saved_epochs {
             contents.push((LEADER_EPOCHS, leader_epochs::encode(epochs.entries())));
         }
-        // First: epochs of what was written tell the next life that this was done.
+        // Sync the parent directory first: after a restart, a non-empty leader epoch checkpoint is
+        // taken as proof of that sync.
         self.sync_new_directory()?;
         if !contents.is_empty() {
             self.write_together(&contents)?;
@@ -78,7 +80,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the name of a new directory durable.
+    /// Syncs the parent of a newly created partition directory.
     pub(in crate::log) fn sync_new_directory(&mut self) -> io::Result<()> {
         if self.directory_is_new
             && let Some(parent) = self.directory.parent()
@@ -89,14 +91,14 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the epochs as they are now.
+    /// Writes the leader epoch checkpoint.
     pub(in crate::log) fn save_epochs(&mut self) -> io::Result<()> {
         self.write_together(&[(LEADER_EPOCHS, leader_epochs::encode(self.epochs.entries()))])?;
         self.saved_epochs = Arc::clone(&self.epochs);
         Ok(())
     }
 
-    /// Replaces small files with one sync of their directory: temporary files, sync, rename, sync of the directory.
+    /// Replaces small files, each atomically, with a single directory sync for all of them.
     pub(in crate::log) fn write_together(&self, contents: &[(&str, Vec<u8>)]) -> io::Result<()> {
         let files: &dyn FileSystem = self.env.files.as_ref();
         let temporary = |name: &str| self.directory.join(format!("{name}.tmp"));
@@ -111,7 +113,8 @@ impl Log {
         files.sync_dir(&self.directory)
     }
 
-    /// Appends one batch: producer state, roll, offsets, write to the page cache, index entries, new view. Does not sync.
+    /// Appends one batch: checks the producer state, rolls if necessary, assigns offsets, writes to
+    /// the page cache, updates the indexes and publishes a new view. Does not sync.
     pub fn append(
         &mut self,
         batch: &CheckedBatch<'_>,
@@ -155,7 +158,7 @@ impl Log {
         })
     }
 
-    /// The header as it will be in the log, but for a renewed checksum.
+    /// The header as it will be stored, except for a recomputed checksum.
     fn final_header(&self, batch: &CheckedBatch<'_>, epoch: LeaderEpoch) -> BatchHeader {
         BatchHeader {
             base_offset: self.log_end,
@@ -172,7 +175,7 @@ impl Log {
         Ok(())
     }
 
-    /// Seals the active segment and begins a new one at the log end.
+    /// Seals the active segment and starts a new one at the log end offset.
     pub(in crate::log) fn roll(&mut self, now: Timestamp) -> io::Result<()> {
         self.spare_search()?;
         let finished = self.active.finish()?;
@@ -182,7 +185,7 @@ impl Log {
         Ok(())
     }
 
-    /// Creates an empty segment at the log end.
+    /// Creates an empty segment at the log end offset.
     pub(in crate::log) fn create_next_segment(&self, now: Timestamp) -> io::Result<ActiveSegment> {
         let files = Arc::clone(&self.env.files);
         let files = SegmentFiles::new(files, Arc::clone(&self.directory), self.log_end);
@@ -196,7 +199,7 @@ impl Log {
         Ok(active)
     }
 
-    /// Makes `next` the active segment. `finished` are the unsynced files of the one it follows.
+    /// Makes `next` the active segment. `finished` are the unsynced files of the previous one.
     pub(in crate::log) fn switch_segment(
         &mut self,
         sealed: Segment,
@@ -205,7 +208,7 @@ impl Log {
     ) {
         let mut all_sealed = self.segments.sealed.clone();
         all_sealed.push(Arc::new(sealed));
-        // They stay open in `finished` until they are synced.
+        // `finished` keeps the files open until they are synced.
         self.active.segment.files.close();
         self.segments = Arc::new(SegmentList::new(all_sealed, Arc::clone(&next.segment)));
         self.active = next;
@@ -216,8 +219,8 @@ impl Log {
         self.publish();
     }
 
-    /// The one copy of the batch, into the tail, is also what is written from: offset and epoch are set there. Without a
-    /// tail the records are written from where they were received.
+    /// Copies the batch once, into the tail cache, sets its offset and epoch there, and writes it
+    /// from there. Without a tail cache, the records are written directly from the request buffer.
     fn write(
         &mut self,
         batch: &CheckedBatch<'_>,
@@ -239,7 +242,7 @@ impl Log {
         log.write_both_at(&head, records, position)
     }
 
-    /// The batch is in the file: everything from here on only counts it in.
+    /// Updates the in-memory state after the batch has been written. Cannot fail.
     fn written(&mut self, batch: &CheckedBatch<'_>, header: &BatchHeader, incoming: &Incoming) {
         self.tail.publish(batch.bytes.len());
         self.active.written(incoming, &self.settings);
@@ -255,7 +258,8 @@ impl Log {
             }
         }
         if self.active.has_many_unsaved_entries() {
-            // They are written again, with the rest, when the segment is sealed; a failure shows there.
+            // After a failure the entries are written again when the segment is sealed, which
+            // reports the error.
             let _ = self.active.save_index();
             if self.active.forget_saved_entries() {
                 let (sealed, active) = (self.segments.sealed.clone(), &self.active.segment);
@@ -265,7 +269,7 @@ impl Log {
         self.publish();
     }
 
-    /// The entry that a marker calls for in the transaction index.
+    /// Returns the transaction index entry that this batch requires, if it is an abort marker.
     fn aborted_by(&self, batch: &CheckedBatch<'_>, header: &BatchHeader) -> Option<AbortedEntry> {
         if !header.is_control() {
             return None;
@@ -274,7 +278,7 @@ impl Log {
     }
 
     fn index_aborted(&mut self, aborted: &AbortedEntry, now: Timestamp) -> Result<(), AppendError> {
-        // An index that began with this entry would hide for good that an earlier one was lost.
+        // An index that started with this entry would permanently hide the loss of earlier entries.
         if self.active.segment.is_unindexed() {
             self.roll(now).map_err(|error| self.failed(error))?;
         }
@@ -288,7 +292,7 @@ impl Log {
         }
     }
 
-    /// A full disk, or no descriptor for the next segment, is told to the producer, who tries again; anything else ends the log.
+    /// Running out of disk space or file descriptors is retriable; any other error fails the log.
     fn failed(&mut self, error: io::Error) -> AppendError {
         if is_no_room(&error) { AppendError::NoRoom(error) } else { self.fail(error) }
     }

@@ -1,5 +1,5 @@
-//! Directory syncs of a log. Unlike the sync of a file they need a new descriptor, and they can be
-//! retried when none is left or the disk is full: no page has been dropped.
+//! Directory syncs of a log. Unlike a file sync they need a new descriptor, and they can be retried
+//! after running out of descriptors or disk space, because no dirty page is lost.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,8 @@ use crate::log::error::OpenError;
 use crate::log::segment::FileKind;
 
 impl Log {
-    /// Adds directories to the next sync; nothing appended from now on is durable before they are.
+    /// Adds directories to the next sync, so that no later append counts as durable before they are
+    /// synced.
     pub(crate) fn defer_directory_syncs(&mut self, directories: impl IntoIterator<Item = PathBuf>) {
         let pending = &mut self.unsynced.directories;
         pending.extend(directories);
@@ -26,13 +27,13 @@ impl Log {
         Ok(())
     }
 
-    /// True if [`Log::rest`] would close the active segment.
+    /// True if [`Log::release_idle`] would close the active segment.
     pub(crate) fn may_close_files(&self) -> bool {
         self.recovery_point == self.log_end || self.settings.durability == Durability::Os
     }
 
-    /// Syncs what opening the log has written. [`OpenError::Sync`] is final; after
-    /// [`OpenError::Io`] the log may be opened again. Blocks.
+    /// Syncs what recovery has written. [`OpenError::Sync`] is fatal; after [`OpenError::Io`] the
+    /// log may be opened again. Blocks.
     pub(crate) fn sync_after_open(&mut self) -> Result<(), OpenError> {
         let directory = self.directory.to_path_buf();
         let retriable = |source| OpenError::Io { directory: directory.clone(), source };
@@ -50,12 +51,13 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the directory and one segment file durable, so that their absence at a later start
-    /// means that they were removed. Blocks.
+    /// Makes the directory and one segment file durable, so that their absence at a later startup
+    /// proves that they were deleted. Blocks.
     pub(crate) fn persist_directory(&mut self) -> io::Result<()> {
         let segment = self.segments.active.files.path(FileKind::Log);
         if self.active.is_unborn() && self.env.files.stat(&segment)?.is_some() {
-            // Created and synced with the directory, so the first append has no name to sync.
+            // The file was created and synced with the directory, so the first append needs no
+            // directory sync.
             self.active.mark_created();
         } else if self.active.is_unborn() {
             self.active.log()?;

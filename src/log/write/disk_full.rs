@@ -18,9 +18,9 @@ impl Log {
         self.roll_for_deletion(now)
     }
 
-    /// Seals the active segment, which retention is about to delete. On a full disk it does without
-    /// the indexes, and if need be without the producer snapshot: a crash before the next snapshot
-    /// then forgets the producers whose records were all deleted.
+    /// Rolls the active segment so that retention can delete it. On a full disk the indexes are
+    /// omitted, and if necessary the producer snapshot; a crash before the next snapshot then loses
+    /// the state of producers whose records were all deleted.
     pub(in crate::log) fn roll_for_deletion(&mut self, now: Timestamp) -> io::Result<()> {
         match self.roll(now) {
             Err(error) if is_disk_full(&error) => {}

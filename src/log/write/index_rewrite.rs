@@ -13,7 +13,7 @@ use crate::log::segment::txn_index::writer::put_empty_index;
 use crate::log::segment::{FileKind, Segment, file_name};
 
 impl Log {
-    /// True if [`Log::save_searched_indexes`] has something to write.
+    /// True if [`Log::save_rebuilt_indexes`] has something to write.
     pub fn has_searched_indexes(&self) -> bool {
         let has_unsaved = |(_, segment): (usize, &Segment)| {
             segment.has_unsaved_indexes() || unsaved_search(segment).is_some()
@@ -21,19 +21,20 @@ impl Log {
         self.failure.is_none() && self.segments.holding(self.log_start).any(has_unsaved)
     }
 
-    /// Writes the indexes that readers have found missing or damaged. A failure costs no more than another search after the
-    /// next start. Blocks; for a sync only where an index was lost.
+    /// Writes the indexes that readers have found missing or corrupt. A failure only costs another
+    /// scan after the next startup. Blocks, but syncs only where an index was lost.
     pub fn save_searched_indexes(&mut self) {
         if let Err(error) = self.rewrite_damaged_indexes().and_then(|()| self.save_searches()) {
-            tracing::warn!(directory = %self.directory.display(), %error, "writing a rebuilt index failed; it is used from memory");
+            tracing::warn!(directory = %self.directory.display(), %error, "failed to write a rebuilt index; serving it from memory");
         }
     }
 
-    /// Replaces the offset and time indexes that readers have found damaged. Blocks for a scan of
+    /// Rewrites the offset and time indexes that readers have found corrupt. Blocks for a scan of
     /// each such segment.
     fn rewrite_damaged_indexes(&mut self) -> io::Result<()> {
         if self.active.segment.has_unsaved_indexes() && self.active.position > 0 {
-            // The appender adds to the files of the active segment.
+            // Roll first, because the appender still writes to the index files of the active
+            // segment.
             self.roll(self.env.clock.wall())?;
         }
         let interval = u64::try_from(self.settings.index_interval_bytes).unwrap_or(0);
@@ -70,12 +71,13 @@ impl Log {
             let file = segment.files.open_or_create(FileKind::TransactionIndex)?;
             return if file.len()? == 0 { Ok(()) } else { file.set_len(0) };
         }
-        // Whole or not at all: Kafka trusts one that is there.
+        // Written atomically, because Kafka trusts any index that exists.
         let name = file_name(segment.base, FileKind::TransactionIndex);
         self.write_together(&[(&name, aborted.iter().flat_map(AbortedEntry::encode).collect())])
     }
 
-    /// In a log with transactions, spares the active segment the search after the next start.
+    /// In a log with transactions, gives an active segment without aborts an empty transaction
+    /// index, so that it need not be scanned after the next startup.
     pub(in crate::log) fn spare_search(&self) -> io::Result<()> {
         let segment = &self.active.segment;
         let is_known_empty = !segment.may_have_aborted(segment.base);
@@ -86,7 +88,7 @@ impl Log {
     }
 }
 
-/// What a search has found, if it is complete and not yet in the file.
+/// Returns the rebuilt transaction index if it is complete and not yet written.
 fn unsaved_search(segment: &Segment) -> Option<Arc<Searched>> {
     let state = segment.aborts.state();
     let Trust::Unusable { searched: Some(searched), is_unsaved: true } = &state.trust else {

@@ -1,7 +1,8 @@
-//! One partition's log as its appender holds it.
+//! The mutable state of one partition's log (Kafka's `UnifiedLog`).
 //!
-//! A [`Log`] has one owner at a time, who holds it under the partition's lock; readers hold a [`LogView`]. What a method does
-//! lies in the file named after it: opening in `open`, appending and rolling in `append`, deleting in `retention`.
+//! A [`Log`] has one owner at a time, which holds the partition's lock; readers use a [`LogView`].
+//! This file has the state, syncing and closing. The sibling modules add appending and retention,
+//! and `recovery::open` adds opening.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,7 @@ use crate::types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
 };
 
-/// One partition's log; the appender owns it.
+/// One partition's log, owned by its appender.
 #[derive(Debug)]
 pub struct Log {
     pub(in crate::log) env: Env,
@@ -42,30 +43,31 @@ pub struct Log {
     pub(in crate::log) log_start: Offset,
     pub(in crate::log) log_end: Offset,
     pub(in crate::log) epochs: Arc<Epochs>,
-    /// As in `leader-epoch-checkpoint`.
+    /// The content of `leader-epoch-checkpoint`.
     pub(in crate::log) saved_epochs: Arc<Epochs>,
     pub(in crate::log) producers: Producers,
     pub(in crate::log) unseen: Unseen,
     pub(in crate::log) recovery_point: Offset,
-    /// Segments that end at or below it are sealed, and all that sealing wrote is on disk: the producer state behind them too.
+    /// Segments that end at or below this offset are sealed and fully synced, including their
+    /// producer snapshots.
     pub(in crate::log) settled: Offset,
     pub(in crate::log) unsynced: Unsynced,
     /// `partition.metadata` is on disk.
     pub(in crate::log) has_metadata: bool,
-    /// The directory was created and its name may not be on disk yet.
+    /// The directory is new, and its parent may not have been synced.
     pub(in crate::log) directory_is_new: bool,
     /// A producer snapshot at this offset is on disk.
     pub(in crate::log) snapshot_at: Option<Offset>,
     pub(in crate::log) interim: Interim,
-    /// Files that end with `.deleted` and wait for their removal.
+    /// `.deleted` files that await deletion.
     pub(in crate::log) waiting: Vec<WaitingFiles>,
-    /// Set when a write failed for good; nothing is appended any more.
+    /// Set after a fatal write error; all further appends fail.
     pub(in crate::log) failure: Option<Failure>,
     pub(in crate::log) view: Arc<LogView>,
     pub(in crate::log) first_damaged: Option<Offset>,
 }
 
-/// Why nothing is appended any more.
+/// The error that failed the log.
 #[derive(Clone, Debug)]
 pub(in crate::log) struct Failure {
     kind: io::ErrorKind,
@@ -82,20 +84,20 @@ impl Failure {
     }
 }
 
-/// Files written since the last sync, and the end of the log at that moment.
+/// The files written since the last sync, and the log end offset at that moment.
 #[derive(Debug)]
 pub struct SyncWork {
-    /// To be synced, in order; each is a file or (for new names) nothing but its directory.
+    /// Files to sync, in order.
     pub files: Vec<Arc<dyn File>>,
-    /// Directories with new names, to be synced after the files.
+    /// Directories to sync after the files.
     pub directories: Vec<PathBuf>,
-    /// Everything below it is durable once all of the above is synced.
+    /// All offsets below this one are durable once the files and directories are synced.
     pub end: Offset,
-    /// Segments below it are sealed, and what sealed them is among all that.
+    /// Segments below this offset are sealed, and their remaining files are included.
     pub sealed_to: Offset,
 }
 
-/// What DescribeProducers tells of a producer.
+/// The state of a producer, for DescribeProducers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "fields are named as in Kafka's DescribeProducers")]
 pub struct ActiveProducer {
@@ -120,15 +122,16 @@ impl Log {
         self.first_damaged
     }
 
-    /// Base of the segment that is appended to; it changes when a segment is sealed.
+    /// The base offset of the active segment.
     pub fn active_base(&self) -> Offset {
         self.segments.active.base
     }
 
-    /// Takes what must be synced to make everything up to the log end durable; `None` if nothing was written since the
-    /// last call. Does not block.
+    /// Takes what must be synced to make the log durable up to its end offset; `None` if nothing
+    /// was written since the last call. Does not block.
     pub fn take_sync_work(&mut self) -> Option<SyncWork> {
-        // One that rests must be opened again. If it cannot be, nothing may count as synced.
+        // An idle log has closed its files; reopen the active segment. If that fails, nothing may
+        // count as synced.
         let log =
             if self.unsynced.active { Some(Arc::clone(self.active.log().ok()?)) } else { None };
         let Unsynced { mut files, mut directories, .. } = std::mem::take(&mut self.unsynced);
@@ -144,16 +147,17 @@ impl Log {
         Some(SyncWork { files, directories, end: self.log_end, sealed_to: self.active_base() })
     }
 
-    /// Remembers that all of `work` is durable, and with it everything below its end (the recovery point).
+    /// Records that `work` has been synced, and advances the recovery point to its end.
     pub fn synced(&mut self, work: &SyncWork) {
         self.recovery_point = self.recovery_point.max(work.end.min(self.log_end));
         self.settled = self.settled.max(work.sealed_to);
     }
 
-    /// Syncs all that was written, on this thread. Blocks; a failure is final.
+    /// Syncs everything on the calling thread. Blocks; a failure is fatal.
     pub fn sync(&mut self) -> io::Result<()> {
         if self.unsynced.active {
-            // A resting log that cannot be opened again gives no work, and is not synced for that.
+            // Reopen here to report a failure: `take_sync_work` would return `None`, which looks
+            // like success.
             self.active.log()?;
         }
         let Some(work) = self.take_sync_work() else { return Ok(()) };
@@ -164,18 +168,18 @@ impl Log {
         Ok(())
     }
 
-    /// First offset not known to be durable.
+    /// The first offset that is not known to be durable.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point
     }
 
-    /// Puts other settings in force.
+    /// Applies new topic settings.
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>) {
         self.settings = settings;
     }
 
-    /// DeleteRecords: raises the log start (no further than the log end). True if it moved. The segments below go at the next
-    /// [`Log::apply_retention`].
+    /// Raises the log start offset, at most to the log end offset, for DeleteRecords. Returns true
+    /// if it changed. The next [`Log::apply_retention`] deletes the segments below it.
     pub fn raise_log_start(&mut self, to: Offset) -> bool {
         let to = to.min(self.log_end);
         if to <= self.log_start {
@@ -187,8 +191,10 @@ impl Log {
         true
     }
 
-    /// A producer wants to write here in a transaction, beginning with this sequence number: what its first batch must show
-    /// once the coordinator has agreed; `None` if its transaction is open here (Kafka's `maybeStartTransactionVerification`).
+    /// Starts transaction verification for a producer whose first batch has this sequence number
+    /// (Kafka's `maybeStartTransactionVerification`). Returns the guard that the append must
+    /// present once the coordinator has confirmed, or `None` if the transaction is already open
+    /// here.
     pub fn begin_join(
         &mut self,
         producer: ProducerIdAndEpoch,
@@ -199,31 +205,32 @@ impl Log {
         self.producers.begin_join(producer, sequence, version, now)
     }
 
-    /// The coordinator does not let the producer in that was given this guard.
+    /// Cancels the verification with this guard after the coordinator has rejected it.
     pub fn give_up_join(&mut self, producer: ProducerId, guard: JoinGuard) {
         self.producers.give_up_join(producer, guard);
     }
 
-    /// First offset that read_committed consumers do not see while they see everything up to `high_watermark`: of the oldest
-    /// transaction that is open or whose marker is not visible yet. It never goes back, and is never below the log start, even
-    /// if the transaction began there. `None` if there is no such transaction.
+    /// The first offset of the oldest transaction that is open or whose marker is not below
+    /// `high_watermark`; `None` if there is none. This bounds the last stable offset. It never
+    /// decreases, and is never below the log start offset.
     pub fn first_unstable(&mut self, high_watermark: Offset) -> Option<Offset> {
         let unseen = self.unseen.first(high_watermark);
         let first = self.producers.first_unstable().into_iter().chain(unseen).min();
         first.map(|first| self.within_log(first))
     }
 
-    /// A transaction may have begun below the log start, and a damaged batch may claim any offset.
+    /// A transaction may have begun below the log start offset, and a corrupt batch may claim any
+    /// offset.
     fn within_log(&self, offset: Offset) -> Offset {
         offset.max(self.log_start).min(self.log_end)
     }
 
-    /// When the producer of the oldest open transaction has last written; `None` without one.
+    /// The time of the last write by the producer of the oldest open transaction, if there is one.
     pub fn oldest_open_written(&self) -> Option<Timestamp> {
         self.producers.oldest_open_written()
     }
 
-    /// Forgets producers that have been idle for `idle_ms`.
+    /// Drops the state of producers that have been idle for `idle_ms`.
     pub fn expire_producers(&mut self, now: Timestamp, idle_ms: i64) {
         self.producers.expire(now, idle_ms);
     }
@@ -245,12 +252,12 @@ impl Log {
         }
     }
 
-    /// The disk that it lies on.
+    /// The file system that stores the log.
     pub fn file_system(&self) -> Arc<dyn FileSystem> {
         Arc::clone(&self.env.files)
     }
 
-    /// All producers that are remembered, in the order of their ids.
+    /// All producers with state in this log, in id order.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
         let producers = self.producers.sorted();
         producers
@@ -271,23 +278,24 @@ impl Log {
         self.publish();
     }
 
-    /// For a log that nobody writes to: gives the memory of the tail back and, once everything is durable, closes its files.
-    /// Reads then come from files, which are opened again. True if nothing is held any more. Costs a few system calls.
+    /// Releases the resources of an idle log: its tail cache and, once everything is durable, its
+    /// files. Reads reopen the files on demand. Returns true if everything was released. Costs a
+    /// few system calls.
     pub fn rest(&mut self) -> bool {
         self.tail.give_back();
         self.view.close_files();
-        // Before that a sync must see the descriptor that was written through; nobody waits for one where the system is left to
-        // write when it likes.
+        // A pending fsync must use the descriptor that was written through, so that it sees write
+        // errors. With `os` durability no fsync is pending.
         let is_settled = self.may_close_files();
         if is_settled && let Err(error) = self.active.rest() {
-            tracing::warn!(directory = %self.directory.display(), %error, "reserved room is kept");
+            tracing::warn!(directory = %self.directory.display(), %error, "failed to release preallocated space");
         }
         self.publish();
         is_settled
     }
 
-    /// Closing index entry, producer snapshot at the end, everything synced, no file left open. Blocks. Reads go on, and so may
-    /// appends.
+    /// Writes the final index entries and a producer snapshot, syncs everything and closes all
+    /// files. Blocks. The log remains usable for reads and appends.
     pub fn close(&mut self) -> io::Result<()> {
         if let Some(failure) = &self.failure {
             return Err(failure.to_error());
@@ -311,10 +319,10 @@ impl Log {
         self.active.rest()
     }
 
-    /// Writes the producer state at the end of the log beside it, unless it is there or the log is empty.
+    /// Writes a producer snapshot at the log end offset, unless one exists or the log is empty.
     pub(in crate::log) fn snapshot_producers(&mut self) -> io::Result<()> {
         let at = self.log_end;
-        // This one is to stay.
+        // This snapshot is permanent, even if it replaces an interim one.
         self.interim.offsets.retain(|interim| *interim != at);
         if self.snapshot_at == Some(at) || at == Offset::ZERO {
             return Ok(());
@@ -326,7 +334,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the snapshot at the end of the log. The file, not synced.
+    /// Writes a snapshot at the log end offset, and returns the unsynced file.
     pub(in crate::log) fn write_snapshot(&self, batches: Batches) -> io::Result<Arc<dyn File>> {
         let files = SegmentFiles::new(
             Arc::clone(&self.env.files),
@@ -338,7 +346,7 @@ impl Log {
         Ok(file)
     }
 
-    /// Shows readers the state as it is now. One allocation; everything else in a view is shared.
+    /// Publishes the current state to readers. Costs one allocation; the rest of a view is shared.
     pub(in crate::log) fn publish(&mut self) {
         assert!(self.log_start <= self.log_end, "the log start offset is above the log end offset");
         assert!(
@@ -363,8 +371,8 @@ impl Log {
         });
     }
 
-    /// Is the file that is appended to still there, as long as it was written? Somebody may have removed or cut it. Costs a system
-    /// call.
+    /// True if the active segment's file still exists with all its bytes, and so was not deleted or
+    /// truncated externally. Costs a system call.
     pub fn is_there(&self) -> io::Result<bool> {
         if self.active.is_unborn() {
             return Ok(true);
@@ -373,12 +381,12 @@ impl Log {
         Ok(stat.is_some_and(|stat| stat.len_bytes >= self.active.position))
     }
 
-    /// Nothing is appended any more: its files cannot be used.
+    /// Fails the log because its files are unusable. All further appends return `error`.
     pub fn end(&mut self, error: &io::Error) {
         self.failure.get_or_insert(Failure::of(error));
     }
 
-    /// Nothing is appended any more: the disk lies about what it holds.
+    /// Fails the log after a fatal write error.
     pub(in crate::log) fn fail(&mut self, error: io::Error) -> AppendError {
         self.failure.get_or_insert(Failure::of(&error));
         AppendError::Io(error)

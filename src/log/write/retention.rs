@@ -1,4 +1,5 @@
-//! Deleting old segments: a pure plan, a thin execution, and the removal of the files after `file.delete.delay.ms`.
+//! Retention: a pure plan selects the old segments, they are renamed to `.deleted`, and the files
+//! are deleted after `file.delete.delay.ms`.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,10 +13,11 @@ use crate::log::segment::{
 };
 use crate::types::{Offset, Timestamp};
 
-/// After so long files that are due are looked at again, if somebody read them.
+/// The retry interval for files that are due but still in use by a reader.
 const LOOK_AGAIN_MS: i64 = 100;
 
-/// Files whose time has come. They are removed without the appender's lock: a file system may take a second to free a GiB.
+/// Files that are due for deletion. They are deleted without the appender's lock, because a file
+/// system can take a second to free a GiB.
 #[derive(Debug)]
 #[must_use = "nothing is removed before it runs"]
 pub struct Removal {
@@ -25,7 +27,8 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// Removes them; when to look for the next ones that wait. Blocks. After an error it is for [`Log::put_back`].
+    /// Deletes the files, and returns when the next ones are due. Blocks. After an error, pass the
+    /// removal to [`Log::requeue_removal`].
     pub fn run(&mut self) -> io::Result<Option<Timestamp>> {
         while let Some(last) = self.going.last() {
             last.paths.iter().try_for_each(|path| self.files.remove_if_there(path))?;
@@ -35,10 +38,10 @@ impl Removal {
     }
 }
 
-/// Renamed files of a segment that are still there for readers with an old view.
+/// The renamed files of a segment, which are kept for readers with an old view.
 #[derive(Debug)]
 pub(in crate::log) struct WaitingFiles {
-    /// Every view that has the segment shares this.
+    /// Shared with every view that contains the segment.
     segment: SegmentFilesRef,
     paths: Vec<PathBuf>,
     /// Earliest time of removal.
@@ -46,28 +49,27 @@ pub(in crate::log) struct WaitingFiles {
 }
 
 impl WaitingFiles {
-    /// Of which segment they are.
     pub(in crate::log) fn segment(&self) -> &SegmentFilesRef {
         &self.segment
     }
 
-    /// The delay is over, and whoever had the segment in its view has gone.
+    /// True once the delay has passed and no view contains the segment.
     fn can_go(&self, now: Timestamp) -> bool {
         self.due <= now && Arc::strong_count(&self.segment) == 1
     }
 }
 
-/// A segment as retention sees it.
+/// The properties of a segment that retention uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) struct SegmentAge {
     pub(in crate::log) len: u64,
-    /// Base of the next segment, or the log end for the last one.
+    /// The base offset of the next segment, or the log end offset for the last one.
     pub(in crate::log) end: Offset,
-    /// Largest record timestamp, or the time of the last change where records have none.
+    /// The largest record timestamp, or the file's modification time if the records have none.
     pub(in crate::log) newest: Timestamp,
 }
 
-/// Where the log stands.
+/// The current time and offsets of the log.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Bounds {
     pub(in crate::log) now: Timestamp,
@@ -75,8 +77,8 @@ pub(in crate::log) struct Bounds {
     pub(in crate::log) high_watermark: Offset,
 }
 
-/// How many of the oldest segments go (Kafka's `deleteOldSegments`): below the log start, then by size, then by time. The last
-/// segment may be among them unless it is empty.
+/// Returns how many of the oldest segments to delete (Kafka's `deleteOldSegments`): first by log
+/// start offset, then by size, then by time. The active segment may be included unless it is empty.
 pub(in crate::log) fn plan(
     segments: &[SegmentAge],
     settings: &TopicSettings,
@@ -88,7 +90,8 @@ pub(in crate::log) fn plan(
     });
     let deletable = deletable.count();
     let below_start = |segment: &&SegmentAge| segment.end <= bounds.log_start;
-    // The last segment never lies below the log start: what comes next in it is above.
+    // The active segment is never entirely below the log start offset, since future appends go into
+    // it.
     let not_last = &segments[..segments.len().saturating_sub(1)];
     let mut gone = not_last.iter().take(deletable).take_while(below_start).count();
     if !settings.cleanup_policy.delete {
@@ -111,26 +114,27 @@ pub(in crate::log) fn plan(
     gone
 }
 
-/// What a pass of retention did.
+/// The result of a retention pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// Segments that are gone.
+    /// The number of segments removed from the log.
     pub segments: usize,
-    /// Others are to go once everything written so far has been synced.
+    /// More segments can be deleted after the next sync.
     pub more_after_sync: bool,
 }
 
 impl Log {
-    /// Deletes what retention allows (plan and execution; files are renamed to `.deleted`). Blocks.
+    /// Removes the segments that retention allows, and renames their files to `.deleted`. Blocks.
     ///
-    /// A segment goes only after the producer state behind it has been synced: the two lie in different files, and a power cut
-    /// that kept the renames and lost the state would make the broker forget producers whose records are all gone.
+    /// A segment is removed only after the producer snapshot at its end has been synced. Otherwise
+    /// a power failure could keep the renames but lose the snapshot, and with it the state of
+    /// producers whose records were all deleted.
     pub fn apply_retention(
         &mut self,
         now: Timestamp,
         high_watermark: Offset,
     ) -> io::Result<Deleted> {
-        // What readers that have gone left open.
+        // Close the files that past readers left open.
         self.segments.sealed.iter().for_each(|segment| segment.files.close());
         let bounds = Bounds { now, log_start: self.log_start, high_watermark };
         let due = plan(&self.verified_ages(now)?, &self.settings, &bounds);
@@ -147,7 +151,7 @@ impl Log {
         let active = Arc::clone(&self.segments.active);
         let list = Arc::new(SegmentList::new(kept.to_vec(), active));
         let new_start = list.get(0).map_or(self.log_end, |first| first.base);
-        // Readers first: nobody finds a segment by a new view once its files are renamed.
+        // Publish first, so that no new view contains a segment whose files are renamed.
         self.segments = list;
         if !self.raise_log_start(new_start) {
             self.publish();
@@ -159,14 +163,14 @@ impl Log {
         Ok(deleted)
     }
 
-    /// How many of the first `due` segments have all that sealing them wrote on disk.
+    /// Returns how many of the first `due` segments are sealed and fully synced.
     fn count_settled(&self, due: usize) -> usize {
         let ends = (1..=due).filter_map(|next| Some(self.segments.get(next)?.base));
         ends.take_while(|end| *end <= self.settled).count()
     }
 
-    /// Takes the files that were renamed to `.deleted` at least `file.delete.delay.ms` ago and that nobody reads any more. Does not
-    /// block.
+    /// Takes the `.deleted` files that are older than `file.delete.delay.ms` and have no readers.
+    /// Does not block.
     pub fn take_removal(&mut self, now: Timestamp) -> Removal {
         let going = self.waiting.extract_if(.., |waiting| waiting.can_go(now)).collect();
         let again = Timestamp::new(now.get().saturating_add(LOOK_AGAIN_MS));
@@ -175,12 +179,12 @@ impl Log {
         Removal { files: Arc::clone(&self.env.files), going, next }
     }
 
-    /// Has what a failed removal has left go with the next one.
+    /// Adds the files that a failed removal has left to the next one.
     pub fn put_back(&mut self, removal: Removal) {
         self.waiting.extend(removal.going);
     }
 
-    /// Renames files of a segment that is in no view any more, and remembers to remove them.
+    /// Renames the files of a segment that has left the log, and schedules their deletion.
     pub(in crate::log) fn delete_later(
         &mut self,
         segment: &Segment,
@@ -190,14 +194,14 @@ impl Log {
         let delay_ms = self.settings.file_delete_delay_ms;
         let due = Timestamp::new(now.get().saturating_add(delay_ms));
         let paths = segment.files.rename(kinds, Suffix::Deleted)?;
-        // Readers that are left open them again.
+        // Remaining readers reopen them on demand.
         segment.files.close();
         self.waiting.push(WaitingFiles { segment: Arc::clone(&segment.files), paths, due });
         Ok(())
     }
 
-    /// As [`Log::ages`]. A time index that has lost entries makes its segment look too old, so the
-    /// batches are consulted for each segment that would be deleted by its age.
+    /// As [`Log::ages`]. A time index that has lost entries makes its segment look too old, so each
+    /// segment that would be deleted by time is verified against its batches.
     fn verified_ages(&self, now: Timestamp) -> io::Result<Vec<SegmentAge>> {
         let mut ages = self.ages()?;
         let retention_ms = self.settings.retention_ms;
@@ -293,7 +297,11 @@ mod tests {
     fn time_stops_at_the_first_young_segment() {
         let segments = segments(&[100, 950, 100]);
         assert_eq!(plan(&segments, &settings(-1, 500), &bounds(0, 30)), 1);
-        assert_eq!(plan(&segments, &settings(-1, 900), &bounds(0, 30)), 0, "exactly so old stays");
+        assert_eq!(
+            plan(&segments, &settings(-1, 900), &bounds(0, 30)),
+            0,
+            "a segment of exactly that age is kept"
+        );
         assert_eq!(plan(&segments, &settings(-1, 10), &bounds(0, 30)), 3);
     }
 

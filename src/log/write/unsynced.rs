@@ -9,11 +9,11 @@ use crate::env::File;
 /// What was written since the last sync.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Unsynced {
-    /// The active `.log`.
+    /// The active `.log` has unsynced appends.
     pub(in crate::log) active: bool,
-    /// Everything else.
+    /// Other unsynced files.
     pub(in crate::log) files: Vec<Arc<dyn File>>,
-    /// Directories with new names.
+    /// Directories with unsynced entries.
     pub(in crate::log) directories: Vec<PathBuf>,
 }
 
@@ -23,8 +23,8 @@ impl Unsynced {
     }
 }
 
-/// Syncs a file. If that fails its cached pages are dropped, so that nobody reads from them what
-/// the disk does not have.
+/// Syncs a file. On failure its cached pages are dropped, so that no reader sees data that is not
+/// on disk.
 pub(in crate::log) fn sync_or_drop_cache(file: &dyn File) -> io::Result<()> {
     file.sync().inspect_err(|_| {
         // The next recovery drops them again.

@@ -1,4 +1,4 @@
-//! gzip (RFC 1952): members one after another.
+//! gzip (RFC 1952), including concatenated members.
 
 use std::io::{self, Write as _};
 
@@ -8,7 +8,7 @@ use flate2::{Decompress, FlushDecompress, Status};
 use super::{DecompressError, reserve_piece};
 use crate::config::Codec;
 
-/// Largest window, as gzip always allows.
+/// The largest window, which any gzip stream may use.
 const WINDOW_BITS: u8 = 15;
 
 pub(super) fn compress(records: &[u8], level: i32) -> io::Result<Vec<u8>> {

@@ -1,8 +1,10 @@
-//! The LZ4 frame as Kafka reads it (`Lz4BlockInputStream`): independent blocks, checksums of header and blocks checked, the
-//! checksum of the content required where announced but not checked, anything behind it ignored.
+//! The LZ4 frame as Kafka reads it (`Lz4BlockInputStream`): independent blocks, checksums of header
+//! and blocks checked, the checksum of the content required where announced but not checked,
+//! trailing bytes ignored.
 //!
-//! Magic u32, flags u8, block size u8, [content size u64], header checksum u8; then blocks of length u32 (top bit: stored),
-//! bytes, [checksum u32], until a length of 0; [content checksum u32]. All little-endian.
+//! Magic u32, flags u8, block size u8, [content size u64], header checksum u8; then blocks of
+//! length u32 (top bit: stored), bytes, [checksum u32], until a length of 0;
+//! [content checksum u32]. All little-endian.
 
 use std::io::{self, Write as _};
 
@@ -17,15 +19,15 @@ use crate::log::codec::cursor::Cursor;
 const MAGIC: u32 = 0x184D_2204;
 const STORED: u32 = 1 << 31;
 
-/// LZ4 gives at most 255 bytes for each, and a block is never cut short: a smaller buffer does for a small block.
+/// LZ4 expands at most 255 times, so a small block needs only a small buffer.
 const RATIO_MAX: usize = 255;
 
-/// Whether the one-byte checksum of the frame header must be right.
+/// Which values are accepted for the one-byte checksum of the frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderChecksum {
-    /// Of the descriptor, as the format says.
+    /// Only the checksum of the descriptor, as the format specifies.
     Right,
-    /// Also that of magic and descriptor, as clients of message format 0 made it.
+    /// Also the checksum of magic and descriptor, which clients of message format 0 computed.
     RightOrWithMagic,
 }
 
@@ -48,17 +50,17 @@ impl<'a> Stream<'a> {
     pub(super) fn new(input: &'a [u8], checksum: HeaderChecksum) -> Result<Self, DecompressError> {
         let mut cursor = Cursor::new(input);
         let [m0, m1, m2, m3, flags, block_size] =
-            cursor.array().map_err(|_| corrupt("the header is cut"))?;
+            cursor.array().map_err(|_| corrupt("the header is truncated"))?;
         if u32::from_le_bytes([m0, m1, m2, m3]) != MAGIC {
             return Err(corrupt("the magic is wrong"));
         }
         check_flags(flags)?;
         let block_len_max = block_len_max(block_size)?;
         if flags & 0x08 != 0 {
-            cursor.take(8).map_err(|_| corrupt("the header is cut"))?;
+            cursor.take(8).map_err(|_| corrupt("the header is truncated"))?;
         }
         let header_len = input.len() - cursor.rest().len();
-        let [stored] = cursor.array().map_err(|_| corrupt("the header is cut"))?;
+        let [stored] = cursor.array().map_err(|_| corrupt("the header is truncated"))?;
         check_header(&input[..header_len], stored, checksum)?;
         Ok(Self {
             input: cursor,
@@ -80,14 +82,14 @@ impl<'a> Stream<'a> {
         Ok(false)
     }
 
-    /// Most bytes that the next read appends.
+    /// An upper bound for the bytes that the next read appends.
     pub(super) fn next_len_max(&self) -> usize {
         self.block_len_max.min(self.input.rest().len().saturating_mul(RATIO_MAX))
     }
 
     fn read_block(&mut self, to: &mut Vec<u8>) -> Result<(), DecompressError> {
         let prefix =
-            u32::from_le_bytes(self.input.array().map_err(|_| corrupt("the stream is cut"))?);
+            u32::from_le_bytes(self.input.array().map_err(|_| corrupt("the stream is truncated"))?);
         let len = (prefix & !STORED) as usize;
         if len == 0 {
             if self.content_checksum {
@@ -99,9 +101,10 @@ impl<'a> Stream<'a> {
         if len > self.block_len_max {
             return Err(corrupt("a block is longer than the header allows"));
         }
-        let block = self.input.take(len).map_err(|_| corrupt("a block is cut"))?;
+        let block = self.input.take(len).map_err(|_| corrupt("a block is truncated"))?;
         if self.block_checksums {
-            let stored = self.input.array().map_err(|_| corrupt("a block checksum is cut"))?;
+            let stored =
+                self.input.array().map_err(|_| corrupt("a block checksum is truncated"))?;
             if u32::from_le_bytes(stored) != XxHash32::oneshot(0, block) {
                 return Err(corrupt("a block checksum is wrong"));
             }

@@ -1,5 +1,6 @@
-//! Snappy in the framing of xerial's snappy-java: magic `82 "SNAPPY" 00`, version i32, compatible version i32, then blocks of
-//! length i32 and a raw snappy block. Whatever does not begin with the magic is one bare block, as some clients send.
+//! Snappy in the framing of xerial's snappy-java: magic `82 "SNAPPY" 00`, version i32, compatible
+//! version i32, then blocks of length i32 and a raw snappy block. Whatever does not begin with the
+//! magic is one bare block, as some clients send.
 
 use std::io;
 
@@ -12,10 +13,11 @@ const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const HEADER_LEN: usize = 16;
 const VERSION: [u8; 4] = 1i32.to_be_bytes();
 
-/// What one block holds when we compress, as snappy-java's default.
+/// The uncompressed block size for writing, which is snappy-java's default.
 const BLOCK_LEN: usize = 32 * 1024;
 
-/// A copy element gives at most 64 bytes for 3, so a block that promises more than that is lying.
+/// A copy element expands 3 bytes to at most 64, so a block that declares a higher ratio is
+/// corrupt.
 const RATIO_MAX: usize = 22;
 
 pub(super) fn compress(records: &[u8]) -> io::Result<Vec<u8>> {
@@ -60,7 +62,7 @@ impl<'a> Stream<'a> {
         Ok(false)
     }
 
-    /// Bytes that the next read appends; none if it fails.
+    /// The bytes that the next read appends; 0 if it will fail.
     pub(super) fn next_len(&self) -> usize {
         let mut ahead = self.clone();
         let mut lens = std::iter::from_fn(|| len_of(ahead.next_block().ok()??).ok());
@@ -72,28 +74,29 @@ impl<'a> Stream<'a> {
             let block = std::mem::take(&mut self.input);
             return Ok((!block.is_empty()).then_some(block));
         }
-        // Streams may follow each other, each with its header (snappy-java reads them so).
+        // Streams may be concatenated, each with its own header, as snappy-java allows.
         while self.input.starts_with(&MAGIC) {
             self.input =
-                self.input.get(HEADER_LEN..).ok_or_else(|| corrupt("the header is cut"))?;
+                self.input.get(HEADER_LEN..).ok_or_else(|| corrupt("the header is truncated"))?;
         }
         if self.input.is_empty() {
             return Ok(None);
         }
         let (len, rest) =
-            self.input.split_first_chunk().ok_or_else(|| corrupt("a block length is cut"))?;
+            self.input.split_first_chunk().ok_or_else(|| corrupt("a block length is truncated"))?;
         let len = u32::from_be_bytes(*len) as usize;
-        let (block, rest) = rest.split_at_checked(len).ok_or_else(|| corrupt("a block is cut"))?;
+        let (block, rest) =
+            rest.split_at_checked(len).ok_or_else(|| corrupt("a block is truncated"))?;
         self.input = rest;
         Ok(Some(block))
     }
 }
 
-/// What a block holds.
+/// The uncompressed length of a block.
 fn len_of(block: &[u8]) -> Result<usize, DecompressError> {
     let len = decompress_len(block).map_err(|error| corrupt(&error.to_string()))?;
     if len > block.len() * RATIO_MAX {
-        return Err(corrupt("a block promises more than it can hold"));
+        return Err(corrupt("a block declares an impossible uncompressed length"));
     }
     Ok(len)
 }

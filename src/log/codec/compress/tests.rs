@@ -11,7 +11,7 @@ fn decompress(codec: Codec, bytes: &[u8]) -> Result<Vec<u8>, DecompressError> {
     Decompressor::new(codec, bytes)?.read_all(1 << 30)
 }
 
-/// Neither constant nor random, longer than a block of any codec.
+/// Test data that is neither constant nor random.
 fn text(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i % 251) as u8 ^ (i / 1000) as u8).collect()
 }
@@ -32,9 +32,9 @@ fn every_cut_is_corrupt() {
         let whole = compress(codec, &text(1000));
         for cut in 1..whole.len() {
             let result = decompress(codec, &whole[..cut]);
-            // A framed snappy stream has no end mark: cut behind the header it is whole.
+            // A framed snappy stream has no end mark, so it is complete right after the header.
             let ends_at_block = codec == Codec::Snappy && cut == 16;
-            assert_eq!(result.is_ok(), ends_at_block, "{codec:?} cut at {cut}");
+            assert_eq!(result.is_ok(), ends_at_block, "{codec:?} truncated at {cut}");
         }
     }
 }
@@ -153,7 +153,7 @@ fn a_stream_that_was_cut_leaves_nothing_to_the_next_one_of_its_thread() {
     let read = |bytes| Decompressor::new(Codec::Zstd, bytes)?.read_all(plain.len());
     for len in 1..packed.len() {
         assert!(read(&packed[..len]).is_err());
-        assert_eq!(read(&packed).as_ref(), Ok(&plain), "behind one of {len} bytes");
+        assert_eq!(read(&packed).as_ref(), Ok(&plain), "after a stream of {len} bytes");
     }
 }
 

@@ -1,7 +1,8 @@
-//! Zstandard (RFC 8878): frames one after another.
+//! Zstandard (RFC 8878), including concatenated frames.
 //!
-//! A frame may ask for a window of up to 128 MiB, the library's own limit and Kafka's. The library takes it from the system
-//! untouched, so that only what is really decompressed costs memory.
+//! A frame may request a window of up to 128 MiB, which is the limit of both the library and Kafka.
+//! The library does not touch the window when it allocates it, so only the bytes actually
+//! decompressed cost memory.
 
 use std::cell::Cell;
 use std::ops::RangeInclusive;
@@ -11,7 +12,7 @@ use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name}
 use super::{DecompressError, reserve_piece};
 use crate::config::Codec;
 
-/// A decoder that has grown beyond this for a window is not kept.
+/// A decoder whose window has grown beyond this is not reused.
 const DECODER_KEPT_BYTES_MAX: usize = 256 * 1024;
 
 /// The magic numbers of frames from before zstd 0.8. The library can read them, Kafka's clients
@@ -19,7 +20,8 @@ const DECODER_KEPT_BYTES_MAX: usize = 256 * 1024;
 const LEGACY_MAGIC: RangeInclusive<u32> = 0xFD2F_B51E..=0xFD2F_B527;
 
 thread_local! {
-    /// The last decoder of this thread: a new one asks the processor what it can do, which a virtual machine answers slowly.
+    /// The decoder that this thread reuses. Creating one executes CPUID, which is slow in a virtual
+    /// machine.
     static DECODER: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
@@ -28,9 +30,9 @@ pub(super) struct Stream<'a> {
     input_len: usize,
     /// `None` only while being dropped.
     state: Option<DCtx<'static>>,
-    /// Came out so far.
+    /// Bytes decompressed so far.
     written: usize,
-    /// Between two frames.
+    /// True between two frames.
     whole: bool,
 }
 
@@ -43,7 +45,7 @@ impl<'a> Stream<'a> {
         Ok(Self { input, input_len: input.len(), state: Some(state), written: 0, whole: false })
     }
 
-    /// What the library has filled of its window once `more` bytes have come out.
+    /// The used part of the library's window after `more` additional bytes of output.
     pub(super) fn history_bytes(&self, more: usize) -> usize {
         self.state.as_ref().map_or(0, DCtx::sizeof).min(self.written + more)
     }

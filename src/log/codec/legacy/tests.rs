@@ -1,7 +1,7 @@
 use super::*;
 use crate::log::codec::compress::Compression;
 
-/// A message with its checksum left zero: reading does not look at it.
+/// A message with a zero checksum, which reading does not verify.
 fn message(
     magic: u8,
     attributes: u8,

@@ -60,11 +60,11 @@ fn counts_that_do_not_fit_the_bytes() {
 fn every_cut_ends_in_an_error() {
     let bytes = &from_hex(TWO_RECORDS)[HEADER_LEN..];
     for cut in 0..bytes.len() {
-        assert!(records(&bytes[..cut], 2).last().unwrap().is_err(), "cut at {cut}");
+        assert!(records(&bytes[..cut], 2).last().unwrap().is_err(), "truncated at {cut}");
     }
 }
 
-/// A record of these body bytes behind its length.
+/// A record with this body and its length prefix.
 fn sized(body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![(body.len() * 2) as u8];
     bytes.extend_from_slice(body);

@@ -1,8 +1,8 @@
-//! Examines the place in a segment file where a scan met an invalid batch: where valid batches
-//! resume, and whether the bytes look unwritten or changed. Partitions and the metadata log decide
-//! from this whether they have a torn tail (`docs/decisions/14-damaged-logs.md`).
+//! Examines the place in a segment file where a scan found an invalid batch: where valid batches
+//! resume, and whether the bytes look unwritten or modified. Partitions and the metadata log use
+//! the result to decide whether they have a torn tail (`docs/decisions/14-damaged-logs.md`).
 //!
-//! Reads only, in blocks of fixed size: a damaged length field allocates nothing.
+//! The file is only read, in blocks of fixed size, so a corrupt length field causes no allocation.
 
 use std::io;
 use std::ops::Range;
@@ -28,7 +28,7 @@ const SMALL_BATCH_BYTES: u64 = 4 << 10;
 /// The reflected polynomial of CRC-32C.
 const CASTAGNOLI: u32 = 0x82F6_3B78;
 
-/// A stretch of a file that holds no valid batch in sequence.
+/// A range of a file without a valid batch in sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BadRange {
     /// Up to the next valid batch, or to the end of the file.
@@ -51,7 +51,7 @@ impl BadRange {
         self.resumes_at.is_some() || self.intact.is_some()
     }
 
-    /// Its header, if it is exactly one batch by that header's length.
+    /// The header, if the range is exactly one batch according to its length field.
     pub(crate) fn framed(&self) -> Option<BatchHeader> {
         self.header.filter(|header| header.size() as u64 == self.bytes.end - self.bytes.start)
     }
@@ -113,9 +113,9 @@ struct Search<'a> {
     file: &'a dyn File,
     bytes: Range<u64>,
     expected: Offset,
-    /// Of the invalid batch.
+    /// The header of the invalid batch.
     header: Option<BatchHeader>,
-    /// Its checksum so far, and the position that this reaches.
+    /// The running checksum of the invalid batch, and the position that it has reached.
     running: (u32, u64),
     budget_bytes: u64,
 }
@@ -213,7 +213,7 @@ fn intact_header(
     Ok(is_intact.then_some(BatchHeader { batch_length, magic: MAGIC_V2, ..raw }))
 }
 
-/// The sector in which the batch begins was last written before the batch was appended.
+/// True if the sector in which the batch starts was last written before the batch was appended.
 fn starts_unwritten(head: &[u8], position: u64, expected: Offset) -> bool {
     let in_sector = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
     let head = &head[..head.len().min(in_sector)];
@@ -234,8 +234,8 @@ fn has_zero_sector(file: &dyn File, range: &Range<u64>) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Tells zeros that a producer sent from a hole: the difference between the stored and the
-/// computed checksum is that of a single bit.
+/// Distinguishes zeros that a producer sent from a hole: true if a single flipped bit explains the
+/// difference between the stored and the computed checksum.
 fn has_one_flipped_bit(
     file: &dyn File,
     range: &Range<u64>,

@@ -1,7 +1,7 @@
 use super::*;
 use crate::log::codec::test_bytes::{COMMIT_MARKER, LEADER_CHANGE, TWO_RECORDS, from_hex};
 
-/// A message of magic 1 with neither key nor value, timestamp 5, CRC right.
+/// A valid magic 1 message with timestamp 5, and without key or value.
 fn legacy_message() -> Vec<u8> {
     let mut bytes = from_hex(
         "00000000000000090000001600000000010000000000000000 05ffffffffffffffff"
@@ -36,10 +36,10 @@ fn a_torn_tail_ends_the_scan_where_it_begins() {
     for cut in 1..whole.len() {
         let bytes = [&whole[..], &whole[..cut]].concat();
         let mut scan = scan(&bytes);
-        assert_eq!(scan.by_ref().count(), 1, "cut at {cut}");
+        assert_eq!(scan.by_ref().count(), 1, "truncated at {cut}");
         assert_eq!(scan.position(), whole.len());
         let needed = if cut <= MAGIC_END { MAGIC_END + 1 } else { whole.len() };
-        assert_eq!(scan.ending(), Some(ScanEnd::Partial(needed)), "cut at {cut}");
+        assert_eq!(scan.ending(), Some(ScanEnd::Partial(needed)), "truncated at {cut}");
     }
 }
 

@@ -1,6 +1,7 @@
 use super::*;
 
-/// Segments of ten offsets each, from 0 on: length, largest timestamp, timestamp of the first batch.
+/// Segments of ten offsets each, from 0 on: length, largest timestamp, timestamp of the first
+/// batch.
 fn facts(segments: &[(u64, i64, i64)]) -> Vec<SegmentFacts> {
     let numbered = (0..).zip(segments);
     numbered
@@ -56,7 +57,7 @@ fn everything_sealed_is_dirty_at_first() {
 fn the_share_of_dirty_bytes_must_exceed_the_ratio() {
     let found = plan(&THREE, 10, 100, &settings(0.5, 0, i64::MAX));
     assert_eq!((found.clean_bytes, found.cleanable_bytes), (100, 100));
-    assert!(!found.is_due(&settings(0.5, 0, i64::MAX)), "exactly so dirty is not enough");
+    assert!(!found.is_due(&settings(0.5, 0, i64::MAX)), "the ratio must be exceeded");
     assert!(found.is_due(&settings(0.49, 0, i64::MAX)));
 }
 
@@ -112,5 +113,9 @@ fn what_is_older_than_the_max_lag_is_due_whatever_the_ratio() {
     assert_eq!((found.overdue_ms, found.next_look), (0, Some(Timestamp::new(10_901))));
     assert!(!found.is_due(&settings));
     let unknown = [(100, -1, -1), (100, 0, 0)];
-    assert_eq!(plan(&unknown, 0, 100, &settings).overdue_ms, 0, "no timestamp says nothing");
+    assert_eq!(
+        plan(&unknown, 0, 100, &settings).overdue_ms,
+        0,
+        "a missing timestamp is not overdue"
+    );
 }

@@ -55,12 +55,12 @@ fn commit(base: i64) -> Vec<u8> {
     marker
 }
 
-/// Bits for offsets from here on; none is marked.
+/// An empty bitmap of superseded offsets that starts at `from`.
 fn bits_from(from: i64) -> Superseded {
     Superseded::new(Offset::new(from), 1 << 10, ByteBudget::new(1 << 20))
 }
 
-/// What a round knows.
+/// The state of a round.
 struct World {
     keys: KeyMap,
     superseded: Superseded,
@@ -74,12 +74,13 @@ struct World {
 }
 
 impl World {
-    /// Everything below offset 1000 is mapped; these keys have newer records there.
+    /// Everything below offset 1000 is mapped, with these newest offsets.
     fn new(newest: &[(&str, i64)]) -> Self {
         let limits = KeyMapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
         let mut keys = KeyMap::new(limits, ByteBudget::new(1 << 20), 1);
         for (key, offset) in newest {
-            keys.put(keys.hash(key.as_bytes()), Offset::new(*offset)).expect("there is room");
+            keys.put(keys.hash(key.as_bytes()), Offset::new(*offset))
+                .expect("the map has capacity");
         }
         Self {
             keys,
@@ -195,7 +196,7 @@ fn the_largest_timestamp_is_that_of_what_stays() {
         BatchTemplate { timestamp_type: TimestampType::LogAppendTime, ..BatchTemplate::default() };
     let bytes = batch(10, &[kv("a", "1"), kv("b", "2")], template);
     let out = World::new(&[("b", 50)]).pass(&bytes);
-    assert_eq!(header(&out).max_timestamp, Timestamp::new(1_010), "the broker's time of the batch");
+    assert_eq!(header(&out).max_timestamp, Timestamp::new(1_010), "the batch's log append time");
     assert_eq!(records(&out)[0].1, 1_010);
 }
 
@@ -288,7 +289,7 @@ fn what_lies_behind_the_clean_end_stays_as_it_is() {
 fn the_last_batch_of_a_producer_stays_without_its_records() {
     let bytes = batch(10, &[kv("a", "1"), kv("b", "2")], of_producer(9));
     let mut world = World::new(&[("a", 50), ("b", 51)]);
-    assert!(world.pass(&bytes).is_empty(), "nobody needs it");
+    assert!(world.pass(&bytes).is_empty(), "no producer state depends on it");
     let last = |record| LastRecords::from_iter([(ProducerId::new(9), record)]);
     world.producers = last(LastRecord::Data(Offset::new(12)));
     assert!(world.pass(&bytes).is_empty(), "there is a newer one");
@@ -305,7 +306,7 @@ fn the_last_batch_of_a_producer_stays_without_its_records() {
     assert_eq!(after, expected);
     assert_eq!(world.pass(&out), out, "and again");
     world.producers = LastRecords::default();
-    assert!(world.pass(&out).is_empty(), "until its producer is forgotten");
+    assert!(world.pass(&out).is_empty(), "until its producer expires");
 }
 
 #[test]
@@ -359,8 +360,8 @@ fn aborted_data_goes_and_its_marker_stays_until_the_horizon() {
     world.transactions.announce([aborted(10, 11)]);
     let (second, indexed) = world.pass_all(&first);
     let horizon = Timestamp::new(NOW.get() + RETENTION_MS);
-    assert_eq!(header(&second).delete_horizon(), Some(horizon), "nothing is left in front of it");
-    assert!(indexed.is_empty(), "nor has a reader anything to skip");
+    assert_eq!(header(&second).delete_horizon(), Some(horizon), "its transaction has no data left");
+    assert!(indexed.is_empty(), "readers have nothing to skip");
 
     world.now = horizon;
     assert!(world.pass(&second).is_empty());
@@ -373,7 +374,7 @@ fn a_commit_marker_stays_while_its_data_does() {
     assert_eq!(world.pass(&log), log);
     assert_eq!(world.pass(&log), log, "however often");
     let key = world.keys.hash(b"a");
-    world.keys.put(key, Offset::new(50)).expect("there is room");
+    world.keys.put(key, Offset::new(50)).expect("the map has capacity");
     let without_data = world.pass(&log);
     assert_eq!(without_data, commit(11));
     let stamped = world.pass(&without_data);
@@ -382,7 +383,7 @@ fn a_commit_marker_stays_while_its_data_does() {
     let last = LastRecord::Marker(ProducerEpoch::new(5));
     world.producers = LastRecords::from_iter([(ProducerId::new(4_000), last)]);
     let emptied = world.pass(&stamped);
-    assert_eq!(header(&emptied).records_count, 0, "it alone tells the producer's epoch");
+    assert_eq!(header(&emptied).records_count, 0, "it preserves the producer's epoch");
     assert!(header(&emptied).is_control());
     world.producers = LastRecords::default();
     assert!(world.pass(&emptied).is_empty());
@@ -440,7 +441,7 @@ fn old_tombstones_go_by_the_age_of_their_segment() {
     assert!(world.pass(&log).is_empty());
 }
 
-/// As a mapping leaves it: every record below the newest of its key is marked.
+/// The state after mapping: every record below the newest of its key is marked as superseded.
 fn knowing_offsets(newest: &[(&str, i64)], superseded: &[i64]) -> World {
     let mut world = World::new(newest);
     world.superseded = bits_from(0);

@@ -1,8 +1,9 @@
-//! A summary of one transaction index, kept in memory: 32 bytes for each block of 120 entries.
+//! An in-memory summary of one transaction index: 32 bytes for each block of 120 entries.
 //!
-//! It tells which blocks can concern a range of offsets. Under one long transaction every entry
-//! has the same last stable offset, and without it each fetch would read all entries up to that
-//! transaction's end. The checksums show when the file changes while the log is open.
+//! It identifies the blocks that can overlap an offset range. Under one long transaction every
+//! entry has the same last stable offset, so without the summary each fetch would read all entries
+//! up to the end of that transaction. The checksums detect changes to the file while the log is
+//! open.
 
 use std::ops::Range;
 
@@ -31,7 +32,7 @@ pub(in crate::log) struct Block {
     len: u32,
     /// CRC-32C of the encoded entries.
     pub(in crate::log) checksum: u32,
-    /// The lowest of its entries.
+    /// The lowest first offset of its entries.
     first_offset: Offset,
     last_marker: Offset,
 }
@@ -51,7 +52,6 @@ impl Blocks {
         blocks
     }
 
-    /// Adds the next entry.
     pub(in crate::log) fn push(&mut self, entry: &AbortedEntry) {
         let AbortedEntry { first_offset, last_offset: last_marker, .. } = *entry;
         if self.blocks.last().is_none_or(|last| last.entries().len() == BLOCK_ENTRIES) {
@@ -81,7 +81,8 @@ impl Blocks {
         self.last_stable_offset
     }
 
-    /// The blocks that may hold a transaction that overlaps `range`. All but the first do.
+    /// Returns the blocks that may hold a transaction that overlaps `range`; all but the first
+    /// certainly do.
     pub(in crate::log) fn overlapping(&self, range: &Range<Offset>) -> Vec<Block> {
         let first = self.blocks.partition_point(|block| block.last_marker < range.start);
         let groups = self.group_first_offsets.iter().enumerate().skip(first / GROUP_BLOCKS);

@@ -19,19 +19,19 @@ impl OpenTransactions {
         }
     }
 
-    /// Ends the producer's transaction; its first offset.
+    /// Closes the producer's transaction and returns its first offset.
     pub(in crate::log) fn remove(&mut self, producer: ProducerId) -> Option<Offset> {
         let first_offset = self.by_producer.remove(&producer)?;
         self.first_offsets.remove(&first_offset);
         Some(first_offset)
     }
 
-    /// Where the oldest begins.
+    /// The first offset of the oldest open transaction.
     pub(in crate::log) fn first_offset(&self) -> Option<Offset> {
         self.first_offsets.first().copied()
     }
 
-    /// Each with its first offset.
+    /// Iterates over producers and the first offsets of their transactions.
     pub(in crate::log) fn iter(&self) -> impl Iterator<Item = (ProducerId, Offset)> {
         self.by_producer.iter().map(|(producer, first_offset)| (*producer, *first_offset))
     }

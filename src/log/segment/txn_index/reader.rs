@@ -11,12 +11,13 @@ use crate::log::format::aborted_index::{self, AbortedEntry, ENTRY_LEN};
 use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
 
-/// True if the transaction has a batch or its marker in `range`, or begins before and ends after it.
+/// True if the transaction has a batch or its marker in `range`, or begins before and ends after
+/// it.
 pub(in crate::log) fn overlaps(entry: &AbortedEntry, range: &Range<Offset>) -> bool {
     entry.last_offset >= range.start && entry.first_offset < range.end
 }
 
-/// All entries of a segment's transaction index, which must be there. Blocks.
+/// Reads all entries of a segment's transaction index, which must exist. Blocks.
 pub(in crate::log) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
     let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
     aborted_index::decode(&bytes, segment.base).map_err(invalid)
@@ -37,7 +38,7 @@ impl<'a> FileEntries<'a> {
         Self { segment, range, file: None, blocks, entries: Vec::new().into_iter() }
     }
 
-    /// The next entry, in the order of the markers. Blocks.
+    /// Returns the next entry in marker order. Blocks.
     pub(in crate::log) fn next(&mut self) -> io::Result<Option<AbortedEntry>> {
         loop {
             if let Some(entry) = self.entries.find(|entry| overlaps(entry, &self.range)) {

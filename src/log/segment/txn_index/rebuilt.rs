@@ -9,24 +9,25 @@ use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::segment::checked_scan::CorruptBatch;
 use crate::types::Offset;
 
-/// What the batches of a segment say.
+/// The result of scanning the batches of a segment for aborted transactions.
 #[derive(Debug)]
 pub(in crate::log) struct Searched {
-    /// In the order of their markers. Empty unless the file was lost, and then as large as it was.
+    /// In marker order. Empty unless the file was lost, and then as large as the file was.
     pub(in crate::log) aborted: Vec<AbortedEntry>,
     pub(in crate::log) blocks: Blocks,
     /// No transaction that began below it ends in a later segment.
     pub(in crate::log) stable_to: Offset,
-    /// The offset after the last batch that was searched.
+    /// The offset after the last scanned batch.
     pub(in crate::log) end: Offset,
-    /// Bytes of the segment at that time.
+    /// The length of the segment at the time of the scan.
     pub(in crate::log) len: u64,
-    /// What ended the search early.
+    /// The corrupt batch that ended the scan early, if any.
     pub(in crate::log) corrupt: Option<CorruptBatch>,
 }
 
 impl Searched {
-    /// Fails if a corrupt batch hides how a transaction in `range` has ended.
+    /// Returns the entries that overlap `range`. Fails if a corrupt batch hides the outcome of a
+    /// transaction in it.
     pub(in crate::log) fn overlapping(
         &self,
         range: &Range<Offset>,

@@ -1,7 +1,7 @@
-//! What is known about the transaction index of one segment, and how far the file can be trusted.
+//! The in-memory state of one segment's transaction index, including how far the file is trusted.
 //!
-//! The appender adds entries; readers and the cleaner verify (`aborted_check`) and search
-//! (`unindexed`). The state's lock is never held during I/O.
+//! The appender adds entries. Readers and the cleaner verify the file (`read::txn_index_check`) or
+//! rebuild it (`read::txn_index_rebuild`). The state's lock is never held during I/O.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -15,20 +15,20 @@ use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
 
-/// The aborted transactions of one segment.
+/// The transaction index of one segment.
 #[derive(Debug)]
 pub(in crate::log) struct SegmentAborts {
     /// No marker above this offset aborts a transaction.
     last_possible_marker: AtomicI64,
     state: Mutex<AbortState>,
-    /// Held during a scan of the segment, so that many readers scan it once.
+    /// Held during a scan of the segment, so that concurrent readers share one scan.
     pub(in crate::log) scanning: Mutex<()>,
 }
 
-/// See [`SegmentAborts`].
+/// The mutable part of a [`TxnIndex`].
 #[derive(Debug, Default)]
 pub(in crate::log) struct AbortState {
-    /// Of the file.
+    /// The summary of the file.
     pub(in crate::log) blocks: Blocks,
     pub(in crate::log) trust: Trust,
     /// The last abort marker appended since the log was opened.
@@ -37,18 +37,18 @@ pub(in crate::log) struct AbortState {
     pub(in crate::log) open_at_end: Option<Box<OpenTransactions>>,
 }
 
-/// Whether the file may answer.
+/// Whether the file may be used for queries.
 #[derive(Clone, Debug, Default)]
 pub(in crate::log) enum Trust {
     /// Every entry was written since the log was opened.
     #[default]
     Written,
-    /// It was there before, and has no checksum.
+    /// The file predates this run, and has no checksum.
     Preexisting(Verified),
-    /// It is missing or wrong; a search of the batches answers.
+    /// The file is missing or wrong; queries use an index that is rebuilt from the batches.
     Unusable {
         searched: Option<Arc<Searched>>,
-        /// The appender has yet to write what was found.
+        /// The appender has yet to write the rebuilt index.
         is_unsaved: bool,
     },
 }
@@ -56,9 +56,10 @@ pub(in crate::log) enum Trust {
 /// How much of a preexisting file has been compared with the batches.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Verified {
-    /// The entries of markers from here on are right for readers from here on.
+    /// The entries for markers at or above this offset are correct for reads that start there or
+    /// later.
     pub(in crate::log) from: Offset,
-    /// Markers from here on were appended or recovered since the log was opened.
+    /// Markers at or above this offset were appended or recovered in this run.
     pub(in crate::log) end: Offset,
     /// No transaction with batches in `from..stable_to` ends in a later segment.
     pub(in crate::log) stable_to: Offset,
@@ -87,7 +88,7 @@ impl Segment {
         self.aborts.last_possible_marker.load(Ordering::Acquire) >= from.get()
     }
 
-    /// These are the entries of its transaction index.
+    /// Loads the entries of the transaction index file.
     pub(in crate::log) fn set_aborted(&self, entries: &[AbortedEntry]) {
         self.aborts.state().blocks = Blocks::of(entries);
         if let Some(last) = entries.last() {
@@ -95,7 +96,7 @@ impl Segment {
         }
     }
 
-    /// The entry is in the file and its marker in the log.
+    /// Adds an entry that is in the file and whose marker is in the log.
     pub(in crate::log) fn add_aborted(&self, entry: &AbortedEntry) {
         let mut state = self.aborts.state();
         state.blocks.push(entry);
@@ -103,13 +104,13 @@ impl Segment {
         self.aborts.may_have_marker_at(entry.last_offset);
     }
 
-    /// It has no transaction index, and any marker below `end` may abort a transaction.
+    /// Marks the transaction index as missing: any marker below `end` may be an abort.
     pub(in crate::log) fn set_unindexed(&self, end: Offset) {
         self.aborts.state().trust = Trust::Unusable { searched: None, is_unsaved: false };
         self.aborts.may_have_marker_at(end.plus(-1));
     }
 
-    /// Its transaction index was taken from disk for the markers below `end`.
+    /// Marks the entries for markers below `end` as loaded from disk and unverified.
     pub(in crate::log) fn set_unverified(&self, end: Offset) {
         let verified = Verified { from: end, end, stable_to: self.base };
         self.aborts.state().trust = Trust::Preexisting(verified);
@@ -121,7 +122,7 @@ impl Segment {
         matches!(self.aborts.state().trust, Trust::Unusable { .. })
     }
 
-    /// Stops using the file, and says why.
+    /// Stops using the file, and reports `problem`.
     pub(in crate::log) fn distrust_transaction_index(&self, problem: &str) {
         let mut state = self.aborts.state();
         if !matches!(state.trust, Trust::Unusable { .. }) {

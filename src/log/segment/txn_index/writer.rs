@@ -1,7 +1,8 @@
-//! The transaction index of the active segment as the appender writes it.
+//! Writes the transaction index of the active segment.
 //!
-//! An entry is written before the marker that it tells of: without it readers would take aborted records for committed ones, so a
-//! disk that has no room for the entry must not take the marker either. It counts once the marker is in the log.
+//! An entry is written before its abort marker. Without the entry, readers would treat aborted
+//! records as committed, so if the disk is too full for the entry, the marker must not be appended
+//! either. The entry is committed once the marker is in the log.
 
 use std::io;
 use std::sync::Arc;
@@ -10,11 +11,11 @@ use crate::env::File;
 use crate::log::format::aborted_index::{AbortedEntry, ENTRY_LEN};
 use crate::log::segment::{FileKind, Segment, SegmentFiles};
 
-/// The file, opened when it is first needed and kept: a log in which much is aborted must not open it each time.
+/// Opens the file on first use and keeps it open, since some logs abort frequently.
 #[derive(Debug, Default)]
 pub(in crate::log) struct AbortedWriter {
     opened: Option<Opened>,
-    /// Its name may not be on disk yet.
+    /// The file's directory entry may not have been synced.
     is_new: bool,
     /// An entry was added since the last sync.
     is_unsynced: bool,
@@ -23,20 +24,21 @@ pub(in crate::log) struct AbortedWriter {
 #[derive(Debug)]
 struct Opened {
     file: Arc<dyn File>,
-    /// Bytes of the entries that count.
+    /// The length of the committed entries.
     len: u64,
 }
 
-/// What is to be synced.
+/// A transaction index that needs an fsync.
 #[derive(Debug)]
 pub(in crate::log) struct UnsyncedAborted {
     pub(in crate::log) file: Arc<dyn File>,
-    /// The directory too.
+    /// The file is new, so its directory needs an fsync too.
     pub(in crate::log) is_new: bool,
 }
 
 impl AbortedWriter {
-    /// Writes the next entry, creating the file with the first one. It is to be kept or cut off.
+    /// Writes the next entry, creating the file if necessary. The caller must then commit or
+    /// truncate it.
     pub(in crate::log) fn write(
         &mut self,
         files: &SegmentFiles,
@@ -56,17 +58,17 @@ impl AbortedWriter {
         Ok(self.opened.as_ref().expect("just opened"))
     }
 
-    /// Closes the file; a sync that it is owed is not forgotten.
+    /// Closes the file, but remembers a pending fsync.
     pub(in crate::log) fn rest(&mut self) {
         self.opened = None;
     }
 
-    /// Opens the file again if it is owed a sync.
+    /// Reopens the file if an fsync is pending.
     pub(in crate::log) fn wake(&mut self, files: &SegmentFiles) -> io::Result<()> {
         if self.is_unsynced { self.open(files).map(drop) } else { Ok(()) }
     }
 
-    /// The marker of the entry that was written last is in the log.
+    /// Commits the last written entry, whose marker is now in the log.
     pub(in crate::log) fn keep(&mut self) {
         if let Some(opened) = &mut self.opened {
             opened.len += ENTRY_LEN as u64;
@@ -74,12 +76,12 @@ impl AbortedWriter {
         }
     }
 
-    /// Cuts off an entry, or a part of one, whose marker is not in the log.
+    /// Truncates a complete or partial entry whose marker was not appended.
     pub(in crate::log) fn cut(&mut self) -> io::Result<()> {
         self.opened.as_ref().map_or(Ok(()), |opened| opened.file.set_len(opened.len))
     }
 
-    /// What must be synced for the entries since the last call.
+    /// Takes the file if entries were committed since the last call.
     pub(in crate::log) fn take_unsynced(&mut self) -> Option<UnsyncedAborted> {
         let opened = self.opened.as_ref().filter(|_| self.is_unsynced)?;
         self.is_unsynced = false;
@@ -88,7 +90,8 @@ impl AbortedWriter {
     }
 }
 
-/// Gives a segment an index that says that nothing was aborted, unless it has one. Not synced: without it the segment is searched.
+/// Creates an empty transaction index unless the segment has one. It is not synced: if it is lost,
+/// the segment is scanned.
 pub(in crate::log) fn put_empty_index(segment: &Segment) -> io::Result<()> {
     segment.files.open_or_create(FileKind::TransactionIndex).map(drop)
 }

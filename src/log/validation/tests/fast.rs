@@ -1,4 +1,4 @@
-//! `highwater.validation=fast`: what it leaves out, and what it must not; the largest record of a compressed batch.
+//! Tests of `highwater.validation=fast`, and of the size limit for records in a compressed batch.
 
 use super::*;
 use crate::config::Validation;
@@ -7,7 +7,7 @@ fn fast() -> BatchRules {
     BatchRules { validation: Validation::Fast, ..rules() }
 }
 
-/// A right checksum over records that are none.
+/// A batch with a valid checksum over malformed records.
 fn hollow(codec: Codec) -> Vec<u8> {
     let bytes = batch(codec);
     patched(&bytes, HEADER_LEN, &vec![0xee; bytes.len() - HEADER_LEN])
@@ -18,7 +18,7 @@ fn fast_trusts_the_header_of_a_batch_and_strict_does_not() {
     for codec in CODECS {
         let hollow = hollow(codec);
         assert!(check(&hollow).is_err(), "{codec:?}");
-        let taken = check_batch(&hollow, &fast(), NOW).expect("only the header is looked at");
+        let taken = check_batch(&hollow, &fast(), NOW).expect("only the header is checked");
         assert!(matches!(taken.bytes, Cow::Borrowed(_)), "{codec:?}: stored as it came");
         assert!(check_batch_inline(&hollow, &fast(), NOW).is_some_and(|taken| taken.is_ok()));
     }
@@ -77,10 +77,11 @@ fn a_header_that_looks_wrong_has_its_records_walked() {
     let bytes = batch_of(template(Codec::Gzip), &[NOW.get(), late]);
     let Err(BatchRejection::InvalidTimestamp { records, .. }) = check_batch(&bytes, &fast(), NOW)
     else {
-        panic!("taken");
+        panic!("the batch was accepted");
     };
     assert_eq!(records[0].0, 1, "the record is named");
-    // The header claims what no record has: strict and fast correct it alike.
+    // The header has a max timestamp that no record has; strict and fast validation both correct
+    // it.
     let claimed = patched(&batch(Codec::None), 35, &late.to_be_bytes());
     assert_eq!(check_batch(&claimed, &fast(), NOW).unwrap().bytes, batch(Codec::None));
 }
@@ -92,7 +93,8 @@ fn large_compressed_batches_need_no_pool_when_they_are_not_decompressed() {
     assert!(!needs_cpu_pool(&big, &fast(), NOW));
 }
 
-/// Kafka: `DefaultRecord.readFrom(InputStream, ..., maxRecordSize)`; uncompressed records are bounded by the batch.
+/// Kafka: `DefaultRecord.readFrom(InputStream, ..., maxRecordSize)`; uncompressed records are
+/// bounded by the batch.
 #[test]
 fn a_compressed_record_above_the_limit_is_refused_before_it_is_decompressed() {
     let size_of = |value: usize| {

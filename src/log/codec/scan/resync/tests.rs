@@ -21,7 +21,7 @@ fn examined(bytes: &[u8], position: usize) -> BadRange {
     examine(file.as_ref(), position as u64..bytes.len() as u64, Offset::new(1)).unwrap()
 }
 
-/// Three batches, and where the second lies.
+/// Three batches, and the byte range of the second.
 fn around(value: &[u8]) -> (Vec<u8>, Range<usize>) {
     let batches = [batch(0, b"first"), batch(1, value), batch(2, b"third")];
     (batches.concat(), batches[0].len()..batches[0].len() + batches[1].len())
