@@ -50,7 +50,7 @@ impl Progress {
     /// For a copy of a known size. `label` is a past participle, such as `restored`.
     pub fn for_copy(label: &'static str, total_bytes: u64) -> Self {
         let mut progress = Self::new(COPY_TEMPLATE, true);
-        progress.bar.set_prefix(label);
+        progress.bar = progress.bar.clone().with_prefix(label);
         progress.bar.set_length(total_bytes);
         let is_logged = progress.bar.is_hidden() && total_bytes >= LOGGED_BYTES_MIN;
         progress.logged_tenths = is_logged.then_some(0);
@@ -66,10 +66,10 @@ impl Progress {
 
     pub fn add_records(&mut self, records: u64, bytes: u64) {
         self.records += records;
-        self.add_bytes(bytes);
         if !self.bar.is_hidden() {
             self.bar.set_message(counted(self.records, "record"));
         }
+        self.add_bytes(bytes);
     }
 
     pub fn add_bytes(&mut self, bytes: u64) {
