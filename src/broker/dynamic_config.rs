@@ -1,8 +1,8 @@
-//! The settings in force: those of the start, with what is changed on the running broker over them (Kafka's
+//! The effective broker config: the static config with dynamic overrides applied (Kafka's
 //! `DynamicBrokerConfig`).
 //!
-//! Whoever uses a setting that can change reads it here each time. Topics have theirs from the registry, which derives
-//! them from the same image.
+//! Code that uses a dynamic setting reads it here every time. Topic configs come from the registry,
+//! which derives them from the same metadata image.
 
 use std::sync::Arc;
 
@@ -14,33 +14,33 @@ use tokio::sync::futures::Notified;
 use crate::config::{BrokerSettings, Overrides};
 use crate::metadata::{ConfigResource, Image};
 
-/// Settings that may change, published.
+/// Publishes the effective broker config.
 #[derive(Debug)]
 pub struct SettingsInForce {
     current: ArcSwap<BrokerSettings>,
-    /// What `current` was made of: of this broker, of all brokers.
+    /// The per-broker and cluster-wide overrides from which `current` was built.
     overrides: Mutex<[Arc<Overrides>; 2]>,
     changed: Notify,
 }
 
 impl SettingsInForce {
-    /// `settings` are those of the start, with what the image had then.
+    /// `settings` must already include the overrides in `image`.
     pub fn new(settings: Arc<BrokerSettings>, image: &Image) -> Self {
         let overrides = Mutex::new(overrides_of(&settings, image));
         Self { current: ArcSwap::new(settings), overrides, changed: Notify::new() }
     }
 
-    /// The settings now. The guard is for short use, not for keeping.
+    /// Returns the current config. Hold the guard only briefly.
     pub fn get(&self) -> Guard<Arc<BrokerSettings>> {
         self.current.load()
     }
 
-    /// Completes at the next change after this call.
+    /// Completes at the first change after this call.
     pub fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
 
-    /// Puts in force what `image` says.
+    /// Applies the overrides in `image`.
     pub fn apply(&self, image: &Image) {
         let mut overrides = self.overrides.lock();
         let settings = self.current.load_full();

@@ -1,5 +1,6 @@
 //! Turns the events of partitions and log directories into work for the sync threads, the scheduler
-//! and, through the scheduler, the cleaner. This is the only path from those layers to the ones above.
+//! and, through the scheduler, the cleaner. This is the only path from those layers to the ones
+//! above.
 
 use std::sync::Arc;
 

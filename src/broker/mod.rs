@@ -1,8 +1,21 @@
-//! Use cases shared by all front ends: partitions, produce, fetch, offsets, topics, configs, housekeeping.
+//! The broker core that all front ends share: partitions, produce and fetch, admin operations,
+//! coordinators and background work.
 //!
-//! A use case takes looked-up partitions ([`Broker::find_by_name`], [`Broker::find_by_id`]) and returns a [`Step`]: done, or to
-//! be awaited. Nothing here waits for the disk on an async thread: logs are opened and files read on the blocking pool, syncs
-//! run on one thread for each log directory.
+//! An operation takes partitions that were looked up with [`Broker::find_by_name`] or
+//! [`Broker::find_by_id`], and returns a [`Step`] that is either complete or must be awaited.
+//! Nothing here blocks an async thread on the disk: logs are opened and files are read on the
+//! blocking pool, and syncs run on dedicated threads for each log directory.
+//!
+//! The modules form layers; each uses only those listed before it:
+//!
+//! - `log_dir`: the state of a log directory.
+//! - `partition`: an open partition, its offsets, and its purgatory of delayed fetches.
+//! - `sync`, `scheduler`: the sync threads, and the queue of timed jobs.
+//! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
+//! - `registry`: looks up, opens and removes partitions.
+//! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
+//! - `lifecycle`, `api`: startup and shutdown, and the methods that forward to the components.
+//! - `session`: the boundary through which every front end calls the broker.
 
 mod admin;
 mod api;
@@ -65,40 +78,42 @@ use crate::env::{ByteBudget, Env, Shutdown};
 use crate::metadata::MetadataStore;
 use crate::observe::{Health, Metrics};
 
-/// Admin requests that are worked on at a time: each may hold an answer of many megabytes, and changes wait for one lock anyway.
+/// Maximum number of admin requests in progress. Each may hold a response of many megabytes, and
+/// changes are serialized by one lock anyway.
 const ADMIN_TURNS: usize = 4;
 
-/// The broker without any front end.
+/// A broker without any front end. Its methods forward to private components.
 #[derive(Debug)]
 pub struct Broker {
-    /// Seams to the machine.
+    /// The clock, random source and file system.
     pub env: Env,
-    /// The settings it was started with.
+    /// The static config, as of startup.
     pub settings: Arc<BrokerSettings>,
-    /// The same with what was changed since.
+    /// The effective config: the static config with dynamic overrides applied.
     pub in_force: Arc<SettingsInForce>,
-    /// The cluster image and its changes.
+    /// The cluster metadata.
     pub metadata: Arc<MetadataStore>,
-    /// The one budget of bytes.
+    /// The broker-wide memory budget.
     pub budget: Arc<ByteBudget>,
-    /// What long answers take of it.
+    /// The share of the budget for large responses.
     pub answer_memory: Arc<AnswerMemory>,
-    /// What the state of coordinators takes of it.
+    /// The share of the budget for coordinator state.
     pub coordinator_memory: Arc<StateMemory>,
-    /// Counters and gauges of everything.
+    /// The broker's metrics.
     pub metrics: Arc<Metrics>,
-    /// For probes.
+    /// The state reported by health probes.
     pub health: Arc<Health>,
-    /// Held on blocking threads while a change of topics or configs is checked and written, so that what was checked is what
-    /// is changed.
+    /// Serializes changes to topics and configs, so that the metadata cannot change between
+    /// validating a request and writing it. Locked on blocking threads only.
     pub changes: Mutex<()>,
-    /// Turns of admin requests on the blocking pool; a request without one waits, and costs no thread meanwhile.
+    /// Limits the admin requests on the blocking pool. A request that waits for a permit occupies
+    /// no thread.
     pub admin_turns: Arc<Semaphore>,
-    /// The partitions touched in this life.
+    /// The partitions used since startup.
     pub partitions: Arc<PartitionRegistry>,
     /// Incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
-    /// Partitions on their way to another log directory.
+    /// The partition moves between log directories.
     pub moves: Arc<Moves>,
     pub(crate) shutdown: Shutdown,
     data_plane: Arc<DataPlane>,

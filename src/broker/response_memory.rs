@@ -1,10 +1,12 @@
-//! Memory of long answers: taken out of the byte budget before an answer is built, given back when the peer has it.
+//! Memory accounting for large responses. Memory is taken from the budget before a response is
+//! built and released once it has been sent.
 //!
-//! They have a pool of their own, so that peers that ask for everything and read nothing cost others their long
-//! answers and not their requests.
+//! Responses have their own pool, so clients that request a lot and read nothing can delay the
+//! large responses of other clients, but not their requests.
 //!
-//! Pages of a file that are lent to a socket (`sendfile`) are memory of another kind: the system can't take them back before the peer
-//! has read them, and counts them against the limit of the process. Where there is one, only some connections may be lent any.
+//! Zero-copy (`sendfile`) uses memory of another kind: the kernel cannot reclaim the pages until
+//! the client has read them, and charges them to the process's memory limit. If there is such a
+//! limit, only some connections may use zero-copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,36 +16,38 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::env::{ByteBudget, BytePermit, Clock, Pool, SystemClock};
 use crate::observe::LogInterval;
 
-/// One response may take one byte in so many of the whole budget.
+/// One response may use at most this fraction (1/n) of the whole budget.
 const RESPONSE_SHARE: usize = 2;
 
-/// One connection may be lent pages for so many bytes of the limit: four times what its socket holds on to at worst, since the page cache
-/// keeps pages in runs of up to 2 MiB that go as a whole, and what is lent may lie in two.
+/// One zero-copy connection is allowed per this many bytes of the memory limit. That is four times
+/// what a socket can pin: the page cache uses folios of up to 2 MiB, which are reclaimed as a
+/// whole, and the data in flight may span two.
 const LIMIT_BYTES_PER_BORROWER: u64 = 16 << 20;
 
-/// How long a request waits for memory before it is refused: others may keep theirs for as long as their peers do not read.
+/// How long a request waits for memory before it is rejected. Other responses keep their memory for
+/// as long as their clients do not read.
 const WAIT: Duration = Duration::from_secs(30);
 
-/// Memory of all long answers of a broker.
+/// The memory pool for all large responses of a broker.
 #[derive(Debug)]
 pub struct AnswerMemory {
     pool: Arc<ByteBudget>,
     response_bytes_max: usize,
-    /// For responses that can never fit.
+    /// Rate-limits the warning about responses that can never fit.
     pub(crate) refusal_warning: LogInterval<10>,
     borrowers: Arc<Semaphore>,
     wait: Duration,
     clock: Arc<dyn Clock>,
 }
 
-/// Memory of one answer; dropping it gives it back.
+/// The memory of one response, released on drop.
 #[derive(Debug)]
 pub struct AnswerPermit {
     permit: BytePermit,
 }
 
 impl AnswerMemory {
-    /// Nothing taken yet, in a process that may have `limit_bytes` in all, or any.
+    /// `limit_bytes` is the memory limit of the process, if it has one.
     pub fn new(budget: Arc<ByteBudget>, limit_bytes: Option<u64>) -> Arc<Self> {
         Self::with_clock(budget, limit_bytes, Arc::new(SystemClock::default()))
     }
@@ -67,51 +71,50 @@ impl AnswerMemory {
         })
     }
 
-    /// The limit of the pool.
     pub(crate) fn limit_bytes(&self) -> usize {
         self.pool.limit_bytes()
     }
 
-    /// The largest response that is built at all. One above the pool's limit is built alone.
+    /// Returns the size of the largest response that is built. A response above the pool's limit
+    /// takes the whole pool.
     pub(crate) fn response_bytes_max(&self) -> usize {
         self.response_bytes_max
     }
 
-    /// Lets one more connection be lent pages of files while it holds this; `None` if it must be sent copies.
+    /// Returns a permit for one connection to use zero-copy, or `None` if it must copy the data.
     pub fn try_borrow_pages(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.borrowers).try_acquire_owned().ok()
     }
 
-    /// Bytes taken now.
     pub fn used_bytes(&self) -> usize {
         self.pool.used_bytes()
     }
 
-    /// Takes memory for an answer of about `bytes`, waiting while others have it; `None` if they keep it for too long. An
-    /// answer that never fits gets all there is: such answers are built one at a time. Cancel safe.
+    /// Takes memory for a response of about `bytes`, waiting if necessary. Returns `None` on
+    /// timeout. A response larger than the pool takes all of it, so such responses are built one at
+    /// a time. Cancel safe.
     pub async fn take(&self, bytes: usize) -> Option<AnswerPermit> {
         let take = self.pool.take(bytes.min(self.pool.limit_bytes()));
         self.clock.timeout(self.wait, take).await.ok().flatten().map(AnswerPermit::of)
     }
 
-    /// Takes memory if it is there now.
+    /// Takes memory if it is available immediately.
     pub fn try_take(&self, bytes: usize) -> Option<AnswerPermit> {
         self.pool.try_take(bytes).map(AnswerPermit::of)
     }
 }
 
 impl AnswerPermit {
-    /// Memory of any pool that stays with a response.
+    /// Wraps a permit from any pool, so that it is held until the response has been sent.
     pub(crate) fn of(permit: BytePermit) -> Self {
         Self { permit }
     }
 
-    /// Bytes held.
     pub fn bytes(&self) -> usize {
         self.permit.bytes()
     }
 
-    /// Holds what the answer has turned out to take.
+    /// Adjusts the permit to the actual size of the response.
     pub fn resize(&mut self, bytes: usize) {
         self.permit.resize(bytes);
     }
@@ -127,9 +130,9 @@ mod tests {
         let answers = Arc::into_inner(AnswerMemory::new(Arc::clone(&budget), None));
         let answers =
             AnswerMemory { wait: Duration::from_millis(1), ..answers.expect("not shared") };
-        let mut first = answers.take(60).await.expect("room");
+        let mut first = answers.take(60).await.expect("the pool is empty");
         assert_eq!((answers.used_bytes(), budget.used_bytes()), (60, 60));
-        assert!(answers.take(60).await.is_none(), "nobody gave anything back");
+        assert!(answers.take(60).await.is_none(), "no memory was released");
         first.resize(40);
         assert!(answers.take(60).await.is_some());
         drop(first);
@@ -139,7 +142,7 @@ mod tests {
     #[tokio::test]
     async fn an_answer_that_never_fits_is_built_alone() {
         let answers = AnswerMemory::new(ByteBudget::new(400), None);
-        let huge = answers.take(1_000).await.expect("all there is");
+        let huge = answers.take(1_000).await.expect("it takes the whole pool");
         assert!(answers.try_take(1).is_none());
         drop(huge);
         assert!(answers.try_take(1).is_some());

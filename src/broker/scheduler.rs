@@ -1,4 +1,5 @@
-//! What is due later, for the one housekeeping task: a heap of jobs and one alarm. Nothing planned, nothing runs.
+//! The scheduler: a heap of timed jobs with one timer, consumed by the housekeeping task. The task
+//! does not wake up while no job is due.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -14,42 +15,44 @@ use super::partition::Partition;
 use crate::env::Clock;
 use crate::types::{PartitionIndex, TopicId, TopicPartition};
 
-/// Something to be done once.
+/// A unit of background work that runs once.
 #[derive(Clone, Debug)]
 pub enum Job {
-    /// `flush.ms` or an interval has passed since the first unsynced append.
+    /// Requests a sync: `flush.ms` or the sync interval has elapsed since the first unsynced
+    /// append.
     Sync(Weak<Partition>),
-    /// The checkpoints of a directory.
+    /// Writes the checkpoints of a log directory.
     Checkpoint(Weak<DataDirectory>),
     /// Rewrites the checkpoints of a directory if they still hold entries of deleted topics.
     PurgeCheckpoints(Weak<DataDirectory>),
-    /// Checks partition directories for links and missing segments.
+    /// Checks partition directories for symbolic links and missing segments.
     CheckDirectories(Vec<TopicPartition>),
-    /// Tries again to open an offline partition.
+    /// Retries opening an offline partition.
     Reopen(TopicId, PartitionIndex),
-    /// No descriptor was left: closes the files of all idle logs.
+    /// Closes the files of all idle logs, because the process ran out of file descriptors.
     CloseIdleLogs,
-    /// Logs of a directory that nobody has written to for a while.
+    /// Releases the resources of the logs in a directory that have had no recent appends.
     Rest(Weak<DataDirectory>),
-    /// Something may have become dirty in a compacted log.
+    /// Starts the cleaner's backoff for a compacted log that may have become dirty.
     ConsiderCleaning(Weak<Partition>),
-    /// The cleaner shall look at a log.
+    /// Passes a log to the cleaner.
     Clean(Weak<Partition>),
-    /// Files renamed to `.deleted` whose delay may have passed.
+    /// Removes the `.deleted` files whose delay has expired.
     RemoveDeletedFiles(Weak<Partition>),
-    /// The directory of a deleted partition.
+    /// Removes the directory of a deleted partition.
     RemoveDirectory(PathBuf),
-    /// What retention could not delete of a partition before a sync that has been done now.
+    /// Applies retention to one partition without waiting for the next pass.
     RetentionOf(Weak<Partition>),
-    /// A pass over all partitions: retention.
+    /// Applies retention to all partitions.
     Retention,
-    /// A pass over the open partitions: idle producers, files that readers left open. Only the last one that was planned counts.
+    /// Expires idle producers and closes files that reads left open. Runs only if its generation is
+    /// the latest.
     Expiry(u64),
-    /// Producer state is near its memory limit.
+    /// Evicts producers, because producer state is near its memory limit.
     EvictProducers,
 }
 
-/// Jobs by the time they are due.
+/// Jobs ordered by due time.
 #[derive(Debug)]
 pub struct Agenda {
     clock: Arc<dyn Clock>,
@@ -60,7 +63,7 @@ pub struct Agenda {
 #[derive(Debug, Default)]
 struct Planned {
     heap: BinaryHeap<Entry>,
-    /// Keeps jobs of the same time in the order of planning.
+    /// Keeps jobs with the same due time in the order in which they were scheduled.
     next_number: u64,
 }
 
@@ -72,13 +75,12 @@ struct Entry {
 }
 
 impl Agenda {
-    /// An empty one. Checkpoints come `checkpoint_interval_ms` after the first change.
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         let planned = Mutex::default();
         Arc::new(Self { clock, planned, earlier: Notify::new() })
     }
 
-    /// Plans `job` in `delay_ms`.
+    /// Schedules `job` to run after `delay_ms`.
     pub fn plan(&self, delay_ms: i64, job: Job) {
         let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         let due = self.clock.monotonic().saturating_add(delay);
@@ -93,7 +95,7 @@ impl Agenda {
         }
     }
 
-    /// Takes the jobs that are due, in order.
+    /// Removes and returns the jobs that are due, in order.
     pub fn take_due(&self) -> Vec<Job> {
         let now = self.clock.monotonic();
         let mut planned = self.planned.lock();
@@ -139,7 +141,7 @@ impl PartialOrd for Entry {
 }
 
 impl Ord for Entry {
-    /// Reversed: the heap gives its largest entry, we want the earliest.
+    /// Reversed, because `BinaryHeap` is a max-heap and the earliest entry must come first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.due, other.number).cmp(&(self.due, self.number))
     }

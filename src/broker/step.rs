@@ -1,36 +1,39 @@
-//! Two-phase results of use cases: what a front end turns into its own kind of reply.
+//! The two-phase result of a broker operation, which a front end turns into a response.
 
 use std::future::Future;
 use std::pin::Pin;
 
 use crate::env;
 
-/// A boxed future of a use case.
+/// The boxed future of a broker operation.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// How far a use case has come when it returns. The order of effects is the caller's: it must not start the next request
-/// of the same peer before a `Serial` step has become another one.
+/// The progress of an operation when its method returns. The caller preserves the order of effects:
+/// it must not start the next request of a connection until a `Serial` step has resolved to another
+/// variant.
 pub enum Step<T> {
-    /// Done.
+    /// The operation is complete.
     Now(T),
-    /// The effect has happened; the result waits for a sync, for data or for the disk.
+    /// The effect has taken place, and the result waits for a sync, for data or for a disk read.
     Later(BoxFuture<T>),
-    /// The effect happens while the future runs (a log is opened, a large batch checked) and ends in another step.
+    /// The effect takes place while the future runs, for example because a log must be opened or a
+    /// large batch validated. The future yields the next step.
     Serial(BoxFuture<Step<T>>),
 }
 
 impl<T: Send + 'static> Step<T> {
-    /// `Later` from a plain future.
+    /// Boxes a future as `Later`.
     pub fn later(future: impl Future<Output = T> + Send + 'static) -> Self {
         Self::Later(Box::pin(future))
     }
 
-    /// `Serial` from a plain future.
+    /// Boxes a future as `Serial`.
     pub fn serial(future: impl Future<Output = Step<T>> + Send + 'static) -> Self {
         Self::Serial(Box::pin(future))
     }
 
-    /// Runs all phases; for callers that have no peer to answer in order. Cancel safe as far as the effect has not begun.
+    /// Runs all phases, for callers that need no ordering between requests. Cancel safe until the
+    /// effect has started.
     pub async fn finish(self) -> T {
         let mut step = self;
         loop {
@@ -43,11 +46,11 @@ impl<T: Send + 'static> Step<T> {
     }
 }
 
-/// Runs work that may wait for the disk or compute for long. A panic in it goes on in the caller.
+/// Runs blocking or CPU-intensive work on the blocking pool. A panic propagates to the caller.
 pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match env::spawn_blocking(work).await {
         Ok(result) => result,
-        // The runtime is shutting down and drops the caller next.
+        // The runtime is shutting down and will drop the caller.
         Err(failed) if failed.is_cancelled() => std::future::pending().await,
         Err(failed) => std::panic::resume_unwind(failed.into_panic()),
     }

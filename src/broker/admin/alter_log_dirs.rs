@@ -1,4 +1,5 @@
-//! What AlterReplicaLogDirs asks for (Kafka's `ReplicaManager.alterReplicaLogDirs`).
+//! AlterReplicaLogDirs: validates a request and starts the move (Kafka's
+//! `ReplicaManager.alterReplicaLogDirs`).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,22 +13,24 @@ use crate::log::moving::{CopyError, LogCopy};
 use crate::storage::{NAME_LENGTH_MAX, future_name};
 use crate::types::{TopicName, TopicPartition};
 
-/// Why a partition is not moved.
+/// Why a partition move was not started.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveRequestError {
-    /// The directory of the copy would have a name that no file system takes.
+    /// The name of the `-future` directory would exceed the file system's limit.
     #[error("the topic name is too long")]
     NameTooLong,
-    /// Not among `log.dirs`.
-    #[error("the log directory is not among log.dirs")]
+    /// The directory is not in `log.dirs`.
+    #[error("the log directory is not in log.dirs")]
     NoSuchDirectory,
-    /// There is no such partition here. If it is created later in this life of the broker, it goes to the directory.
+    /// The partition does not exist. If it is created before the broker restarts, it is placed in
+    /// the requested directory.
     #[error("there is no such partition yet")]
     UnknownPartition,
-    /// The directory, that of the partition, or any other does not work: nobody can tell then whether a copy lies there already.
+    /// A log directory is offline. Any offline directory prevents a move, because it may already
+    /// hold a future log of the partition.
     #[error("a log directory is offline")]
     Offline,
-    /// The log cannot be opened, or no thread be started.
+    /// The log could not be opened, or the copy could not be started.
     #[error("{0}")]
     Failed(String),
 }
@@ -54,11 +57,11 @@ impl Admin<'_> {
         let topic = image.topic(name.topic.as_str());
         let known = topic.map(|topic| (topic, self.partitions.find(topic, name.partition)));
         let Some((topic, lookup @ (Lookup::Open(_) | Lookup::Closed(_)))) = known else {
-            // It is remembered where it is to go, and refused nevertheless.
+            // Record the preference for a later creation, but still reject the request.
             self.metadata.prefer_directory(name, to.id());
             return Err(MoveRequestError::UnknownPartition);
         };
-        // One at a time, so that two requests do not begin two moves of one partition.
+        // Serialize requests, so that two cannot start two moves of one partition.
         let _one = self.moves.lock_requests();
         if self.moves.of(name).is_some_and(|other| Arc::ptr_eq(other.to(), &to)) {
             return Ok(());
@@ -79,7 +82,8 @@ impl Admin<'_> {
             return Err(MoveRequestError::Offline);
         }
         let future = to.path().join(future);
-        // The directory is the move's mark on disk: once it is answered, it goes on at the next start.
+        // The `-future` directory makes the move durable: once acknowledged, it resumes after a
+        // restart.
         if let Err(error) = LogCopy::begin(&self.env.files, &future, topic.id) {
             if let CopyError::Target(source) = &error {
                 to.fail(&format!("copying {name} failed: {source}"));

@@ -1,19 +1,19 @@
-//! What clients are told about the cluster: the node's address, who may do what, which partitions have a leader.
+//! The cluster information that clients receive: the node's address, authorized operations and
+//! partition leadership.
 
 use super::Admin;
 use crate::metadata::PartitionState;
 use crate::types::BrokerId;
 
-/// Answer where operations are not asked for (`Integer.MIN_VALUE`).
+/// The value of an authorized operations field that was not requested (`Integer.MIN_VALUE`).
 pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
-/// Operations on a topic, one bit per Kafka `AclOperation` code, all allowed: read, write, create, delete, alter, describe,
-/// describe configs, alter configs (`AclEntry.supportedOperations`).
+/// All operations on a topic, one bit per Kafka `AclOperation` code
+/// (`AclEntry.supportedOperations`).
 pub const TOPIC_OPERATIONS: i32 =
     bits(&[READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS]);
 
-/// Operations on the cluster, all allowed: create, alter, describe, cluster action, describe configs, alter configs,
-/// idempotent write.
+/// All operations on the cluster.
 pub const CLUSTER_OPERATIONS: i32 = bits(&[
     CREATE,
     ALTER,
@@ -24,7 +24,7 @@ pub const CLUSTER_OPERATIONS: i32 = bits(&[
     IDEMPOTENT_WRITE,
 ]);
 
-/// Operations on a group, all allowed: read, delete, describe, describe configs, alter configs.
+/// All operations on a group.
 pub const GROUP_OPERATIONS: i32 = bits(&[READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS]);
 
 const READ: u32 = 3;
@@ -48,12 +48,12 @@ const fn bits(operations: &[u32]) -> i32 {
     sum
 }
 
-/// Where clients reach this node.
+/// The address at which clients reach this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Endpoint<'a> {
-    /// Host name or address.
+    /// The host name or IP address.
     pub host: &'a str,
-    /// Port.
+    /// The port.
     pub port: u16,
 }
 
@@ -74,34 +74,34 @@ impl<'a> Admin<'a> {
     }
 }
 
-/// The log directory of a partition.
+/// The state of a partition's log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Directory {
     Online,
     Offline,
 }
 
-/// A partition as this node, the only one alive, sees it.
+/// The leadership of a partition, given that this node is the only live broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLeadership {
-    /// Whether clients can use it.
+    /// Whether the partition has a leader.
     pub state: LeaderState,
     /// The leader, or -1.
     pub leader: BrokerId,
-    /// Replicas on nodes that are not alive, or in log directories that do not work.
+    /// The replicas on other nodes or in offline log directories.
     pub offline_replicas: Vec<BrokerId>,
 }
 
-/// Whether a partition can be used (Kafka's `KRaftMetadataCache.partitionMetadata`).
+/// Whether a partition is available (Kafka's `KRaftMetadataCache.partitionMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderState {
-    /// NONE.
+    /// This node leads the partition.
     Led,
-    /// LEADER_NOT_AVAILABLE: its leader is another node or none.
+    /// LEADER_NOT_AVAILABLE: the leader is another node or none, or its log directory is offline.
     NoLeader,
 }
 
-/// Who leads a partition, given that `node` is the only one alive.
+/// Computes a partition's leadership, given that `node` is the only live broker.
 fn leadership(
     node: BrokerId,
     partition: &PartitionState,
@@ -138,7 +138,7 @@ mod tests {
         }
     }
 
-    /// 3576, 8096 and 3400 are what Kafka 4.4.0 answers without an authorizer.
+    /// 3576, 8096 and 3400 are the values that Kafka 4.4.0 returns without an authorizer.
     #[test]
     fn operations_are_kafkas_bit_sets() {
         assert_eq!(TOPIC_OPERATIONS, 3576);

@@ -1,4 +1,4 @@
-//! Sizes of partitions on disk, for DescribeLogDirs.
+//! DescribeLogDirs: the disk usage of log directories and their partitions.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,31 +10,32 @@ use crate::broker::log_dir::DataDirectory;
 use crate::env::{DiskSpace, FileSystem};
 use crate::types::{DirectoryId, TopicPartition};
 
-/// One log directory and what it holds.
+/// One log directory and its partitions.
 #[derive(Clone, Debug)]
 pub struct DirectoryUsage {
-    /// Where it is.
+    /// The absolute path.
     pub path: PathBuf,
-    /// `directory.id`.
+    /// The `directory.id`.
     pub id: DirectoryId,
-    /// It failed and serves nothing.
+    /// The directory has failed.
     pub offline: bool,
-    /// Room on its volume, if the system tells.
+    /// The space on its volume, if the OS reports it.
     pub space: Option<DiskSpace>,
-    /// Its partitions by name, then the copies that are made in it.
+    /// Its partitions ordered by name, followed by its future logs.
     pub partitions: Vec<PartitionUsage>,
 }
 
-/// One partition in a log directory, or the copy of one.
+/// One current or future log in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionUsage {
-    /// Which.
+    /// The partition.
     pub name: TopicPartition,
-    /// Bytes of all segments.
+    /// The total size of its segments.
     pub bytes: u64,
-    /// For a copy, how many offsets of the log it lacks; `None` if nobody knows.
+    /// How many offsets a future log lags the current log by: 0 for a current log, `None` if
+    /// unknown.
     pub copy_lag: Option<i64>,
-    /// Which of both it is.
+    /// True for a future log.
     pub is_future: bool,
 }
 
@@ -54,12 +55,13 @@ impl Admin<'_> {
         for name in self.partitions.found_in(directory) {
             sizes.entry(name).or_insert_with_key(|name| {
                 let path = directory.path().join(name.to_string());
-                // A directory that cannot be listed is shown as empty rather than hidden.
+                // A directory that cannot be listed is reported as empty rather than omitted.
                 size_on_disk(self.env.files.as_ref(), &path).unwrap_or(0)
             });
         }
         DirectoryUsage {
-            // As Kafka shows it: tools compare it with absolute paths, and the working directory is not theirs.
+            // Absolute, as in Kafka: tools compare it with absolute paths, and have a different
+            // working directory.
             path: std::path::absolute(directory.path())
                 .unwrap_or_else(|_| directory.path().to_owned()),
             id: directory.id(),
@@ -88,7 +90,7 @@ fn whole((name, bytes): (TopicPartition, u64)) -> PartitionUsage {
     PartitionUsage { name, bytes, copy_lag: Some(0), is_future: false }
 }
 
-/// Bytes of all segments of a log that is not open.
+/// Returns the total segment size of a log that is not open.
 fn size_on_disk(files: &dyn FileSystem, directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in files.list(directory)? {

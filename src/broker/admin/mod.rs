@@ -45,11 +45,11 @@ impl<'a> Admin<'a> {
     }
 }
 
-/// Whether a request changes anything.
+/// Whether a request is applied or only validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Check and change.
+    /// Validate and apply.
     Apply,
-    /// Check only.
+    /// Validate only.
     ValidateOnly,
 }

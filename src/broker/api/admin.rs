@@ -15,13 +15,13 @@ use crate::metadata::{Image, PartitionState};
 use crate::types::TopicPartition;
 
 impl Broker {
-    /// Why nothing moves whose topic has a name that none can have.
+    /// Returns the AlterReplicaLogDirs error for a topic whose name is invalid.
     pub fn refuse_move(&self, topic: &str, directory: &str) -> MoveRequestError {
         Admin::of(self).refuse_move(topic, directory)
     }
 
-    /// Moves a partition into the log directory with this absolute path; nothing happens if it lies there already. Another
-    /// move of it is called off. Returns once the move has begun. Blocks.
+    /// Starts moving a partition to the log directory with this absolute path, cancelling any other
+    /// move of it. Does nothing if it is already there. Returns once the move has started. Blocks.
     pub fn move_partition(
         &self,
         name: &TopicPartition,
@@ -30,23 +30,24 @@ impl Broker {
         Admin::of(self).move_partition(name, directory)
     }
 
-    /// Where a client that came in on this listener reaches this node: the advertised address.
+    /// Returns the advertised address for clients that connected to this listener.
     pub fn endpoint(&self, listener: usize) -> Endpoint<'_> {
         Admin::of(self).endpoint(listener)
     }
 
-    /// Who leads a partition: this node, if the log directory works that the partition lies in.
+    /// Returns the leadership of a partition. This node leads it only if its log directory is
+    /// online.
     pub fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
         Admin::of(self).leadership(partition)
     }
 
-    /// Changes the configs of resources in one append to the metadata log. One outcome per resource, in the order of the
-    /// request. Blocks.
+    /// Alters configs in one append to the metadata log. Returns one outcome per resource, in
+    /// request order. Blocks.
     pub fn alter_configs(&self, request: AlterConfigs) -> Vec<AlterConfigOutcome> {
         Admin::of(self).alter_configs(request)
     }
 
-    /// The configs of one resource at `image`. Does not block.
+    /// Describes the configs of one resource as of `image`. Does not block.
     pub fn describe_configs(
         &self,
         image: &Image,
@@ -55,13 +56,13 @@ impl Broker {
         Admin::of(self).describe_configs(image, asked)
     }
 
-    /// Looks at every log directory. Blocks.
+    /// Returns the disk usage of every log directory. Blocks.
     pub fn directory_usage(&self) -> Vec<DirectoryUsage> {
         Admin::of(self).directory_usage()
     }
 
-    /// True if a client that asks for these topics makes them: some are missing, their names are legal, and the settings
-    /// allow it.
+    /// Returns true if a request for these topics would create any: one is missing, its name is
+    /// valid, and automatic creation is enabled.
     pub fn would_auto_create<'a>(
         &self,
         image: &Image,
@@ -70,25 +71,28 @@ impl Broker {
         Admin::of(self).would_auto_create(image, names)
     }
 
-    /// Makes the missing ones of `names`, with the broker's defaults, in one append to the metadata log. What it returns could
-    /// not be made; a topic that somebody else has made meanwhile is no failure. Blocks.
+    /// Creates the missing topics among `names` with the broker's defaults, in one append to the
+    /// metadata log. Returns the failures; a topic that was created concurrently is not one.
+    /// Blocks.
     pub fn auto_create<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<NotCreated> {
         Admin::of(self).auto_create(names)
     }
 
-    /// Creates topics in one append to the metadata log. One outcome per name, in the order in which the request names them
-    /// first. Blocks.
+    /// Creates topics in one append to the metadata log. Returns one outcome per name, in order of
+    /// first appearance in the request. Blocks.
     pub fn create_topics(&self, request: CreateTopics) -> Vec<CreateTopicOutcome> {
         Admin::of(self).create_topics(request)
     }
 
-    /// Adds partitions to topics. One outcome per name, in the order in which the request names them first. Blocks.
+    /// Adds partitions to topics. Returns one outcome per name, in order of first appearance in the
+    /// request. Blocks.
     pub fn create_partitions(&self, request: CreatePartitions) -> Vec<GrowTopicOutcome> {
         Admin::of(self).create_partitions(request)
     }
 
-    /// Deletes topics in one append to the metadata log; their directories are renamed before this returns. One outcome per
-    /// topic, in the order in which the request points at them first. Blocks.
+    /// Deletes topics in one append to the metadata log, and renames their directories before
+    /// returning. Returns one outcome per topic, in order of first appearance in the request.
+    /// Blocks.
     pub fn delete_topics(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
         Admin::of(self).delete_topics(topics)
     }

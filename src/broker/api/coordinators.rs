@@ -16,23 +16,23 @@ use crate::metadata::MetadataError;
 use crate::types::{PartitionIndex, ProducerId};
 
 impl Broker {
-    /// Asks every shard for its groups and looks at the partitions that they have read.
+    /// Computes the lag of every group.
     pub fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
         self.coordinators.group_lags()
     }
 
-    /// Collects the groups of a scrape.
+    /// Collects the group metrics for one scrape.
     pub(crate) async fn scrape_groups(self: &Arc<Self>) -> GroupScrape {
         self.coordinators.scrape_groups().await
     }
 
-    /// Makes sure that groups have a place: creates `__consumer_offsets` when it is first needed.
+    /// Creates `__consumer_offsets` if it does not exist.
     pub fn ensure_group_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
         self.coordinators.ensure_group_topic()
     }
 
-    /// Sends a command to the shard of `group`. It is queued, behind those that came earlier, before this returns, unless
-    /// the very first one must create `__consumer_offsets`.
+    /// Sends a command to the shard of `group`. The command is queued in order before this returns,
+    /// unless `__consumer_offsets` must be created first.
     pub fn group_call(
         self: &Arc<Self>,
         group: &str,
@@ -41,7 +41,7 @@ impl Broker {
         self.coordinators.group_call(group, command)
     }
 
-    /// Sends a command to every shard that has a log; the answers in order of the shards.
+    /// Sends a command to every group shard that has a log. Returns the responses in shard order.
     pub fn group_call_each(
         &self,
         command: impl Fn() -> GroupCommand,
@@ -49,40 +49,43 @@ impl Broker {
         self.coordinators.group_call_each(command)
     }
 
-    /// About how much memory the shard of a group takes, and so the group at most.
+    /// Returns an upper estimate of a group's memory, derived from the size of its shard.
     pub fn group_state_bytes(&self, group: &str) -> usize {
         self.coordinators.group_state_bytes(group)
     }
 
-    /// Sends everyone away who waits for a group; what comes from now on hears that this is not its coordinator. What was
-    /// acknowledged is in the log.
+    /// Stops the group coordinator. Pending and future requests fail with NOT_COORDINATOR.
+    /// Everything that was acknowledged is in the log.
     pub fn stop_groups(&self) {
         self.coordinators.stop_groups()
     }
 
-    /// True if members of the consumer protocol are served (KIP-848): the cluster has been brought to it, which one that an
-    /// older Kafka made has not, since its owner may want to go back there; and the settings do not exclude it.
+    /// Returns true if the consumer protocol (KIP-848) is supported: the `group.version` feature is
+    /// finalized and the config allows it. A cluster created by an older Kafka is not upgraded
+    /// automatically, because its operator may want to roll back.
     pub fn serves_consumer_protocol(&self) -> bool {
         self.coordinators.serves_consumer_protocol()
     }
 
-    /// The partition of `__consumer_offsets` that keeps a group; `None` before the topic exists.
+    /// Returns the partition of `__consumer_offsets` that stores a group, or `None` if the topic
+    /// does not exist yet.
     pub fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
         self.coordinators.group_shard(group)
     }
 
-    /// Makes sure that an id is at hand for a coordinator, which cannot wait for one.
+    /// Ensures that a producer id is available for the transaction coordinator, which cannot wait
+    /// for an allocation.
     pub fn ensure_producer_ids(self: &Arc<Self>) -> Step<Result<(), MetadataError>> {
         self.coordinators.ensure_producer_ids()
     }
 
-    /// A producer id that nobody had before.
+    /// Returns a producer id that has never been issued.
     pub fn next_producer_id(self: &Arc<Self>) -> Step<Result<ProducerId, MetadataError>> {
         self.coordinators.next_producer_id()
     }
 
-    /// Folds `visit` over the shards that have a log, one after the other, on the blocking pool.
-    /// Returns the result and, for each shard, whether it was visited.
+    /// Folds `visit` over the shards that have a log, one at a time, on the blocking pool. Returns
+    /// the result and, for each shard, whether it was visited.
     pub(crate) async fn fold_shards<M: Coordinated, A: Default + Send + 'static>(
         &self,
         initial: A,
@@ -91,8 +94,9 @@ impl Broker {
         self.coordinators.fold_shards(initial, visit).await
     }
 
-    /// Writes markers, each once: one verdict for each partition of each marker, in order, when what is written is durable. The
-    /// coordinators of the transactions are not told.
+    /// Handles WriteTxnMarkers: writes each transaction marker once, without retries and without
+    /// informing the transaction coordinator. Returns one result per marker and partition, in
+    /// order, once the written markers are durable.
     pub fn write_transaction_markers(
         self: &Arc<Self>,
         asked: Vec<WriteMarker>,
@@ -100,7 +104,8 @@ impl Broker {
         self.coordinators.write_transaction_markers(asked)
     }
 
-    /// The producers that a partition knows, in the order of their ids. Blocks on the disk if its log is closed.
+    /// Returns the active producers of a partition, ordered by id. Blocks if the log must be
+    /// opened.
     pub fn describe_producers(
         &self,
         found: Lookup,
@@ -108,24 +113,24 @@ impl Broker {
         self.coordinators.describe_producers(found)
     }
 
-    /// Asks every shard that has a log.
+    /// Collects the open transactions from every shard that has a log.
     pub fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
         self.coordinators.open_transactions()
     }
 
-    /// Open partitions whose oldest open transaction should have ended long ago, which means that nobody will end it. Costs
-    /// those without an open transaction a look at their view.
+    /// Counts the open partitions with a hanging transaction: one that has been open for well over
+    /// the maximum timeout. Partitions without an open transaction are not locked.
     pub fn partitions_with_late_transactions(&self) -> usize {
         self.coordinators.partitions_with_late_transactions()
     }
 
-    /// Makes sure that transactions have a place: creates `__transaction_state` when it is first needed.
+    /// Creates `__transaction_state` if it does not exist.
     pub fn ensure_transaction_topic(self: &Arc<Self>) -> Step<Result<(), CoordinatorError>> {
         self.coordinators.ensure_transaction_topic()
     }
 
-    /// Sends a command to the shard of a transactional id. It is queued, behind those that came earlier, before this returns,
-    /// unless the very first one must create `__transaction_state`.
+    /// Sends a command to the shard of a transactional id. The command is queued in order before
+    /// this returns, unless `__transaction_state` must be created first.
     pub fn transaction_call(
         self: &Arc<Self>,
         id: &str,
@@ -134,7 +139,8 @@ impl Broker {
         self.coordinators.transaction_call(id, command)
     }
 
-    /// Sends a command to every shard that has a log; the answers in order of the shards.
+    /// Sends a command to every transaction shard that has a log. Returns the responses in shard
+    /// order.
     pub fn transaction_call_each(
         &self,
         command: impl Fn() -> TransactionCommand,
@@ -142,18 +148,20 @@ impl Broker {
         self.coordinators.transaction_call_each(command)
     }
 
-    /// About how much memory the shard of a transactional id takes, and so what is known of the id at most.
+    /// Returns the approximate memory of the shard of a transactional id, an upper bound for the
+    /// id's own state.
     pub fn transaction_state_bytes(&self, id: &str) -> usize {
         self.coordinators.transaction_state_bytes(id)
     }
 
-    /// The partition of `__transaction_state` that keeps a transactional id; `None` before the topic exists.
+    /// Returns the partition of `__transaction_state` that stores a transactional id, or `None` if
+    /// the topic does not exist yet.
     pub fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
         self.coordinators.transaction_shard(id)
     }
 
-    /// Makes partitions part of a producer's open transaction (version 2) or makes sure that they are (version 1): what has to
-    /// be done before something of the transaction is first written to them.
+    /// Adds partitions to a producer's open transaction (transaction version 2), or verifies that
+    /// they were added (version 1). This must precede the transaction's first write to them.
     pub fn join_transaction(
         self: &Arc<Self>,
         asked: Partitions,
@@ -161,6 +169,7 @@ impl Broker {
         self.coordinators.join_transaction(asked)
     }
 
+    /// Stops the transaction coordinator. Pending and future requests fail with NOT_COORDINATOR.
     pub fn stop_transactions(&self) {
         self.coordinators.stop_transactions()
     }

@@ -11,12 +11,12 @@ use crate::broker::{
 use crate::log::Isolation;
 
 impl Broker {
-    /// Starts to drop the caches if the budget is short and they hold any of it.
+    /// Starts dropping the read caches if the memory budget is exhausted and they hold part of it.
     pub(crate) fn evict_caches_if_short(self: &Arc<Self>) {
         self.data_plane.evict_caches_if_short()
     }
 
-    /// Raises log starts.
+    /// Advances the log start offsets of partitions.
     pub fn delete_records(
         self: &Arc<Self>,
         asked: Vec<DeleteRecords>,
@@ -25,7 +25,8 @@ impl Broker {
         self.data_plane.delete_records(asked, timeout)
     }
 
-    /// Reads the partitions of `session` within the limits of `request`, whose own are ignored.
+    /// Fetches the partitions of `session` with the limits of `request`, whose own partitions are
+    /// ignored.
     pub(crate) fn fetch_in_session(
         self: &Arc<Self>,
         session: SessionFetch,
@@ -34,12 +35,13 @@ impl Broker {
         self.data_plane.fetch_in_session(session, request)
     }
 
-    /// Reads; waits for more if there is too little. Dropping the future ends the wait.
+    /// Reads records, delaying the fetch if fewer than `bytes_min` are available. Dropping the
+    /// future cancels the wait.
     pub fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
         self.data_plane.fetch(request)
     }
 
-    /// Answers questions about offsets.
+    /// Looks up offsets by position, timestamp or leader epoch.
     pub fn list_offsets(
         self: &Arc<Self>,
         questions: Vec<OffsetQuestion>,
@@ -48,7 +50,7 @@ impl Broker {
         self.data_plane.list_offsets(questions, isolation)
     }
 
-    /// Appends batches to their partitions.
+    /// Validates batches and appends them to their partitions.
     pub fn produce(self: &Arc<Self>, request: Produce) -> Step<Produced> {
         self.data_plane.produce(request)
     }

@@ -1,5 +1,5 @@
-//! The methods of [`Broker`] that front ends call, and their documentation. Each one forwards to the
-//! method of the same name on the component that holds the logic.
+//! The methods of [`Broker`] that front ends call, and their documentation. Each one forwards to
+//! the method of the same name on the component that holds the logic.
 
 mod admin;
 mod coordinators;
@@ -28,8 +28,8 @@ impl Broker {
         self.background.apply_image();
     }
 
-    /// Runs the scheduled jobs that are due. Once shutdown has been requested, the remaining jobs are
-    /// left to the shutdown and the next startup. Blocks.
+    /// Runs the scheduled jobs that are due. Once shutdown has been requested, the remaining jobs
+    /// are left to the shutdown and the next startup. Blocks.
     pub fn run_due_jobs(&self) {
         self.background.run_due_jobs();
     }

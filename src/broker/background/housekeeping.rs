@@ -1,7 +1,8 @@
-//! Work in the background: checkpoints, retention, removal of deleted files, expiry of producers, late syncs.
+//! Runs the scheduled jobs: checkpoints, retention, removal of deleted files, producer expiry and
+//! timed syncs.
 //!
-//! One task sleeps until the next job of the agenda is due and runs it on the blocking pool. A broker that nobody writes to
-//! plans nothing but the passes, minutes apart.
+//! One task sleeps until the next job is due, and runs it on the blocking pool. A broker without
+//! writes schedules only the periodic passes, minutes apart.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,16 +17,16 @@ use crate::env::{self, is_no_room};
 use crate::log::Deleted;
 use crate::types::{PartitionIndex, TopicId};
 
-/// Longest time between two passes that forget idle producers, close what is still open of idle logs, and give
-/// what was freed back (Kafka's `producer.id.expiration.check.interval.ms`).
+/// The longest interval between the passes that expire idle producers, close leftover files of idle
+/// logs, and return freed memory to the OS (Kafka's `producer.id.expiration.check.interval.ms`).
 const EXPIRY_INTERVAL_MS_MAX: i64 = 600_000;
-/// Shortest one, whatever `producer.id.expiration.ms` says.
+/// The shortest such interval, regardless of `producer.id.expiration.ms`.
 const EXPIRY_INTERVAL_MS_MIN: i64 = 1_000;
-/// Delay before a removal is retried that found no descriptor or disk space.
+/// The backoff before retrying a removal that failed for lack of file descriptors or disk space.
 const REMOVAL_RETRY_MS: i64 = 1_000;
 
 impl Background {
-    /// Starts the task; it ends when the shutdown is requested.
+    /// Starts the housekeeping task, which ends when shutdown is requested.
     pub(super) fn start_housekeeping(self: &Arc<Self>) {
         self.scheduler.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
         self.plan_expiry();
@@ -38,14 +39,13 @@ impl Background {
                 }
                 let worker = Arc::clone(&this);
                 if env::spawn_blocking(move || worker.run_due_jobs()).await.is_err() {
-                    tracing::error!("a housekeeping job panicked, the broker stops");
+                    tracing::error!("a housekeeping job panicked; shutting down");
                     this.shutdown.request();
                 }
             }
         }));
     }
 
-    /// Runs what is due, unless the broker stops: the stop and the next start see to what is left. Blocks.
     pub(in crate::broker) fn run_due_jobs(&self) {
         let _at_work = self.running_jobs.lock();
         for job in self.until_shutdown(self.scheduler.take_due()) {
@@ -53,12 +53,13 @@ impl Background {
         }
     }
 
-    /// Blocks until the job that began before the shutdown was requested is over.
+    /// Blocks until the job that was running when shutdown was requested has finished.
     pub(super) fn wait_for_housekeeping(&self) {
         drop(self.running_jobs.lock());
     }
 
-    /// A stop waits for one of them, not for thousands.
+    /// Stops iterating once shutdown is requested, so that shutdown waits for one item rather than
+    /// thousands.
     fn until_shutdown<T>(&self, all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
         all.into_iter().take_while(|_| !self.shutdown.is_requested())
     }
@@ -86,7 +87,7 @@ impl Background {
                 }
             }
             Job::ConsiderCleaning(partition) => {
-                // What comes within this time is cleaned together.
+                // Changes during the backoff are cleaned in the same round.
                 let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
                 self.scheduler.plan(backoff_ms, Job::Clean(partition));
             }
@@ -126,7 +127,7 @@ impl Background {
         }
     }
 
-    /// Tries again to open an offline partition.
+    /// Retries opening an offline partition.
     fn reopen(&self, topic: TopicId, index: PartitionIndex) {
         let topic = self.metadata.image().topic_by_id(topic).cloned();
         if let Some(Lookup::Closed(closed)) =
@@ -151,7 +152,7 @@ impl Background {
                 self.scheduler.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
             }
             Err(error) => {
-                tracing::error!(directory = %path.display(), %error, "a deleted partition could not be removed");
+                tracing::error!(directory = %path.display(), %error, "failed to remove the directory of a deleted partition; retrying at the next startup");
             }
         }
     }
@@ -167,7 +168,7 @@ impl Background {
     /// Syncs the partition manifest of a directory and drops the entries of deleted topics.
     fn compact_manifest(&self, directory: &DataDirectory) {
         let (manifest, stale) = (directory.manifest(), directory.stale_entries());
-        // The newest image for each entry: its topic may have been created just now.
+        // Read the current image for each entry, because its topic may have just been created.
         let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
         let compacted = manifest.retain(|name, topic| exists(topic) || stale.is_on_disk(name));
         if let Err(error) = compacted.and_then(|()| manifest.sync()) {
@@ -175,19 +176,20 @@ impl Background {
         }
     }
 
-    /// The next pass, in the place of the one that was planned before.
+    /// Schedules the next producer expiry pass, superseding the one scheduled before.
     pub(super) fn plan_expiry(&self) {
         let number = 1 + self.expiry_generation.fetch_add(1, Ordering::Relaxed);
         self.scheduler.plan(self.expiry_interval_ms(), Job::Expiry(number));
     }
 
-    /// No producer is known for more than a quarter longer than its time.
+    /// Returns a quarter of the expiration time, within limits, so that a producer is not kept much
+    /// longer than configured.
     pub(super) fn expiry_interval_ms(&self) -> i64 {
         let idle_ms = self.dynamic_config.get().producer_id_expiration_ms;
         (idle_ms / 4).clamp(EXPIRY_INTERVAL_MS_MIN, EXPIRY_INTERVAL_MS_MAX)
     }
 
-    /// Writes the checkpoints of a directory if anything in them has moved.
+    /// Writes the checkpoints of a directory if any of their offsets have changed.
     pub(in crate::broker) fn checkpoint(&self, directory: &Arc<DataDirectory>) {
         self.purge_checkpoints(directory);
         if directory.is_offline() || !directory.take_changed() {
@@ -197,7 +199,7 @@ impl Background {
         self.partitions.take_interim_snapshots(directory);
         for kind in CHECKPOINTS {
             if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
-                tracing::warn!(checkpoint = kind.file_name(), %error, "checkpoint not written");
+                tracing::warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
                 directory.mark_changed();
             }
         }
@@ -212,7 +214,7 @@ impl Background {
         self.open_dirty_logs();
     }
 
-    /// The cleaner looks at a log when it is opened; one that was left dirty by an earlier life is opened for that.
+    /// Opens the logs that a previous run left dirty. The cleaner checks a log when it is opened.
     fn open_dirty_logs(&self) {
         if !self.partitions.cleaner_settings().enable {
             return;
@@ -220,20 +222,21 @@ impl Background {
         for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
         {
             if let Err(error) = closed.open() {
-                tracing::error!(partition = %closed.name(), %error, "a log cannot be opened for cleaning");
+                tracing::error!(partition = %closed.name(), %error, "failed to open a log for cleaning");
             }
         }
     }
 
-    /// A log that was not opened in this life does not change, but it grows older. Opening all of them would make each start an
-    /// expensive one a little later, so only those are opened from which something is to go.
+    /// Applies retention to unopened logs, which do not change but still age. Opening all of them
+    /// would only defer the cost of an eager startup, so only those with expired segments are
+    /// opened.
     fn apply_retention_to_closed(&self) {
         let (files, now) = (self.env.files.as_ref(), self.env.clock.wall());
         for closed in self.until_shutdown(self.partitions.due_for_retention(files, now)) {
             match closed.open() {
                 Ok(partition) => self.apply_retention_to(&partition),
                 Err(error) => {
-                    tracing::error!(partition = %closed.name(), %error, "retention cannot open a log");
+                    tracing::error!(partition = %closed.name(), %error, "failed to open a log for retention");
                 }
             }
         }
@@ -241,9 +244,10 @@ impl Background {
 
     fn apply_retention_to(&self, partition: &Arc<Partition>) {
         partition.wait_for_descriptors();
-        // What is being cleaned is looked at in the next pass.
+        // A log that is being cleaned is skipped until the next pass.
         let Some(_busy) = partition.cleaning().try_lock() else { return };
-        // Under that lock, which a deletion waits for before it renames the directory.
+        // Check under the cleaning lock, which topic deletion waits for before it renames the
+        // directory.
         if partition.is_offline() || partition.is_retired() {
             return;
         }
@@ -262,14 +266,14 @@ impl Background {
                 self.metrics.segments_deleted.add(u64::try_from(segments).unwrap_or(0));
                 tracing::info!(partition = %partition.name(), segments, "retention deleted segments");
                 partition.directory().mark_changed();
-                // The new names are in the sync work of the log.
+                // The log's sync work includes the directory with the renamed files.
                 partition.queue_sync();
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
                 self.scheduler.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
             }
             Err(error) if is_no_room(&error) => {
                 partition.free_descriptors_after(&error);
-                tracing::warn!(partition = %partition.name(), %error, "retention comes back later");
+                tracing::warn!(partition = %partition.name(), %error, "retention failed: disk full or out of file descriptors; retrying at the next pass");
             }
             Err(error) => {
                 partition.fail("retention", &error);
@@ -279,7 +283,8 @@ impl Background {
 
     fn remove_deleted_files(&self, partition: &Arc<Partition>) {
         if partition.is_retired() {
-            // They go with the directory, and their paths may be a successor's by now.
+            // The files are removed with the directory, and their paths may now belong to a new
+            // topic.
             return;
         }
         let now = self.env.clock.wall();
@@ -291,17 +296,17 @@ impl Background {
                 self.scheduler.plan(next.get().saturating_sub(now.get()), job);
             }
             Err(error) => {
-                tracing::error!(partition = %partition.name(), %error, "deleted segments could not be removed");
+                tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments");
                 partition.lock().log.put_back(removal);
             }
         }
     }
 
-    /// Puts logs to rest that nobody writes to; looks again later if there are others.
+    /// Releases the resources of idle logs, and schedules another check if any log is still active.
     fn rest_idle_logs(&self, directory: &Arc<DataDirectory>) {
         directory.begin_rest();
         let here = self.until_shutdown(self.partitions.open_in(directory));
-        // Every one of them, whatever the first says.
+        // Use `count` rather than `any`, so that every log is visited.
         if here.filter(|partition| !partition.rest_if_idle()).count() > 0 {
             directory.mark_awake();
         }
@@ -314,7 +319,8 @@ impl Background {
             let mut appender = partition.lock();
             appender.log.expire_producers(now, idle_ms);
             if appender.rests() {
-                // Retention, the cleaner and coordinators may have opened files since.
+                // Retention, the cleaner or a coordinator may have reopened files since the log
+                // became idle.
                 appender.log.rest();
                 partition.publish(&appender);
             }
@@ -323,7 +329,7 @@ impl Background {
     }
 }
 
-/// Writes the transaction indexes that readers have made anew. Blocks.
+/// Writes the transaction indexes that readers have rebuilt. Blocks.
 fn save_searched_indexes(partition: &Partition) {
     let mut appender = partition.lock();
     if !partition.is_offline() && !partition.is_retired() && appender.log.has_searched_indexes() {

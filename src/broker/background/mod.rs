@@ -1,6 +1,7 @@
 //! The background component: work that no request waits for.
 //!
-//! - `housekeeping` runs the scheduler's jobs: checkpoints, retention, file removal, producer expiry.
+//! - `housekeeping` runs the scheduler's jobs: checkpoints, retention, file removal, producer
+//!   expiry.
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
 //! - `moves` moves partitions between log directories.
@@ -125,8 +126,8 @@ impl Background {
         }
     }
 
-    /// Like [`Self::apply_image`] when only `topics` were deleted or reconfigured. The cost does not
-    /// depend on the number of other topics. Blocks.
+    /// Like [`Self::apply_image`] when only `topics` were deleted or reconfigured. The cost does
+    /// not depend on the number of other topics. Blocks.
     pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
         self.partitions.apply_topics(topics);
         self.moves.call_off_deleted();

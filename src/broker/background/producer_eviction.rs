@@ -1,5 +1,5 @@
-//! Forgets the longest-idle producers of all partitions when their state nears its memory limit.
-//! The rules are in `log::ProducerMemory`; this runs as a housekeeping job.
+//! Evicts the longest-idle producers of all partitions when producer state nears its memory limit.
+//! This runs as a housekeeping job; the policy is in `log::ProducerMemory`.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use super::Background;
 use crate::broker::scheduler::Job;
 use crate::env;
 
-/// While every producer is too recent to be forgotten, the eviction is repeated at this interval.
+/// The retry interval while all producers are too recent to be evicted.
 const RETRY_INTERVAL_MS: i64 = 1_000;
 
 impl Background {
-    /// Has evictions scheduled whenever they become due.
+    /// Schedules an eviction whenever producer state comes under memory pressure.
     pub(super) fn watch_producer_memory(&self) {
         let agenda = Arc::downgrade(&self.scheduler);
         self.partitions.producer_memory().on_pressure(move || {
@@ -21,7 +21,7 @@ impl Background {
         });
     }
 
-    /// Takes each open partition's lock twice, for a pass over its producers. Blocks.
+    /// Locks each open partition twice: to count its idle producers, and to evict them. Blocks.
     pub(super) fn evict_producers(&self) {
         let (memory, partitions) =
             (self.partitions.producer_memory(), self.partitions.open_partitions());

@@ -1,8 +1,9 @@
-//! How far groups are behind, in records and in time.
+//! Consumer group lag, in records and in time.
 //!
-//! Committed offsets come from the shards, ends from the partitions. A log that nobody has used since the start stays closed: its
-//! end is what the clean stop wrote down, and what waits in it has no known age. Everything that may look into files runs on
-//! the blocking pool.
+//! Committed offsets come from the shards, and high watermarks from the partitions. A log that has
+//! not been used since startup stays closed: its high watermark comes from the checkpoint of the
+//! clean shutdown, and the age of its unread records is unknown. Everything that may read files
+//! runs on the blocking pool.
 
 use std::sync::Arc;
 
@@ -14,45 +15,46 @@ use crate::coordinator::groups::{GroupCommand, GroupOverview, GroupReply};
 use crate::metadata::Image;
 use crate::types::{Offset, Timestamp, TopicPartition};
 
-/// Records whose time is looked up for one answer. Partitions beyond it have a lag without an age.
+/// The most record timestamps looked up per call. Further partitions report a lag without an age.
 const LOOK_UPS_MAX: usize = 4_096;
 
-/// All groups at one moment, as far as their shards have answered.
+/// The lag of all groups whose shards responded.
 #[derive(Debug, Default)]
 pub struct GroupLags {
-    /// By name.
+    /// The groups, ordered by id.
     pub groups: Vec<GroupLag>,
-    /// Shards that answered.
+    /// The number of shards that responded.
     pub shards_active: usize,
-    /// Shards whose log cannot be used.
+    /// The number of shards whose log is unusable.
     pub shards_failed: usize,
 }
 
-/// A group with its offsets.
+/// A group and its committed offsets.
 #[derive(Debug)]
 pub struct GroupLag {
-    /// Its name.
+    /// The group id.
     pub group: GroupId,
     /// `classic` or `consumer`.
     pub group_type: &'static str,
-    /// State as ListGroups names it.
+    /// The state, as named by ListGroups.
     pub state: &'static str,
-    /// Members.
+    /// The number of members.
     pub members: usize,
-    /// What it has committed, by topic and partition.
+    /// The committed offsets, ordered by topic and partition.
     pub partitions: Vec<PartitionLag>,
 }
 
-/// A committed offset beside the partition that it is for.
+/// A group's committed offset and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLag {
-    /// Which one.
+    /// The partition.
     pub partition: TopicPartition,
     /// The next offset that the group reads.
     pub committed: Offset,
-    /// Records that it has still to read; `None` if the partition does not exist or its end is not known.
+    /// The number of unread records, or `None` if the partition does not exist or its high
+    /// watermark is unknown.
     pub lag: Option<i64>,
-    /// When the first of these was written, as it says itself; `None` without one, or if that is not known.
+    /// The timestamp of the first unread record, or `None` if there is none or it is unknown.
     pub waiting_since: Option<Timestamp>,
 }
 
@@ -77,7 +79,7 @@ impl Coordinators {
     }
 }
 
-/// Compares the committed offsets of groups with the ends of their partitions. Blocks.
+/// Compares the committed offsets of groups with the high watermarks of their partitions. Blocks.
 pub(super) fn look_at(
     coordinators: &Arc<Coordinators>,
     mut overviews: Vec<GroupOverview>,
@@ -87,7 +89,7 @@ pub(super) fn look_at(
     overviews.into_iter().map(|overview| look.group(overview)).collect()
 }
 
-/// One round over all groups.
+/// The state of one lag computation over all groups.
 struct Look<'a> {
     coordinators: &'a Arc<Coordinators>,
     image: Arc<Image>,
@@ -133,15 +135,16 @@ impl Look<'_> {
         }
         self.look_ups += 1;
         let found = partition.ends().view.time_of(offset);
-        // A segment that retention deletes meanwhile is no fault, and a broken disk is found by those who need the data.
+        // Retention may have deleted the segment concurrently. A real disk failure is detected by
+        // the requests that need the data.
         found.inspect_err(|error| {
-            tracing::debug!(partition = %partition.name(), %error, "the age of a record cannot be told");
+            tracing::debug!(partition = %partition.name(), %error, "failed to read a record timestamp; reporting the lag without an age");
         })
         .unwrap_or_default()
     }
 }
 
-/// A topic that was deleted and made again may end before what was committed for the old one.
+/// Clamped at 0, because a recreated topic may end below the offset committed for the old one.
 fn lag(committed: Offset, end: Offset) -> i64 {
     end.get().saturating_sub(committed.get()).max(0)
 }

@@ -1,8 +1,8 @@
-//! What one scrape of the metrics shows of groups: complete totals, and series for as many groups as
+//! The group metrics of one scrape: complete totals, and per-group series for as many groups as
 //! `highwater.metrics.group.series.max` allows.
 //!
 //! Groups with members come first, then those that have committed recently, then the rest. A group
-//! is shown whole or not at all. Only groups that are shown are copied out of their shards.
+//! gets all of its series or none. Only the selected groups are copied out of their shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +14,16 @@ use crate::config::Layers;
 use crate::coordinator::groups::{GroupOverview, GroupSummary, Groups};
 use crate::coordinator::runtime::ShardView;
 
-/// Series of each group, and of each committed offset with its share of the sums by topic.
+/// The number of series per group, per committed offset, and per topic of a group.
 const SERIES_PER_GROUP: usize = 2;
 const SERIES_PER_OFFSET: usize = 3;
 const SERIES_PER_TOPIC: usize = 2;
 
-/// A series counts once more for so many bytes of its group id, so that the limit bounds memory.
+/// A series counts once more for every this many bytes of its group id, so that the limit also
+/// bounds memory.
 const ID_BYTES_PER_SERIES: usize = 128;
 
-/// A group without members that has committed within this time is in use.
+/// A group without members counts as in use if it has committed within this time.
 const RECENT_COMMIT_MS: i64 = 3_600_000;
 
 /// The groups of one scrape.
@@ -30,14 +31,14 @@ const RECENT_COMMIT_MS: i64 = 3_600_000;
 pub(crate) struct GroupScrape {
     /// The groups that get series of their own.
     pub(crate) shown: GroupLags,
-    /// All groups, by type and state.
+    /// The number of groups by type and state.
     pub(crate) counts: BTreeMap<(&'static str, &'static str), usize>,
-    /// The committed offsets of all groups.
+    /// The number of committed offsets of all groups.
     pub(crate) offsets: usize,
 }
 
 impl GroupScrape {
-    /// Groups that have no series of their own.
+    /// Returns the number of groups without series of their own.
     pub(crate) fn omitted(&self) -> usize {
         self.counts.values().sum::<usize>().saturating_sub(self.shown.groups.len())
     }
@@ -51,7 +52,7 @@ enum Priority {
     Idle,
 }
 
-/// The state of one pass over the shards for each priority.
+/// The groups selected so far. The shards are visited once per priority.
 #[derive(Debug, Default)]
 struct Selection {
     scrape: GroupScrape,
@@ -107,7 +108,7 @@ impl Selection {
     }
 }
 
-/// The priority of a group, its number of offsets, and what it costs in series.
+/// Returns a group's priority, its number of offsets, and its cost in series.
 fn weigh(shard: &ShardView<'_, Groups>, group: &GroupSummary<'_>) -> (Priority, usize, usize) {
     let (mut offsets, mut topics, mut last_topic, mut newest_ms) = (0, 0, None, i64::MIN);
     for committed in shard.hard.offsets.of_group(group.id) {

@@ -1,4 +1,4 @@
-//! Groups and committed offsets: which shard a group belongs to, and the way there.
+//! Starts the group coordinator, and routes group and offset requests to its shards.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use crate::env;
 use crate::observe::CoordinatorOf;
 use crate::types::{PartitionIndex, TopicName, TopicPartition};
 
-/// The feature whose level 1 is the consumer protocol.
+/// The feature whose level 1 enables the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
-/// Setting with the protocols that are served.
+/// The config that lists the enabled rebalance protocols.
 const REBALANCE_PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
 
 impl Coordinated for Groups {
@@ -31,7 +31,7 @@ impl Coordinated for Groups {
     }
 }
 
-/// The coordinator of all groups.
+/// Creates the group coordinator.
 pub(super) fn start(
     parts: CoordinatorParts,
     settings: Arc<GroupSettings>,
@@ -68,26 +68,29 @@ impl Coordinators {
 
     pub(in crate::broker) fn group_state_bytes(&self, group: &str) -> usize {
         let shard_bytes = self.state_bytes_of::<Groups>(group);
-        // A small group is packed to a tenth of its size or more.
+        // A small group is stored packed, at no less than a tenth of its unpacked size.
         shard_bytes + (shard_bytes * 10).min(UNPACKED_GROUP_BYTES_MAX)
     }
 
-    /// Carries out what a shard of groups asks for.
+    /// Runs an effect of a group shard: verifies a transactional offset commit with the transaction
+    /// coordinator.
     fn run_group_errand(self: Arc<Self>, shard: PartitionIndex, errand: GroupErrand) {
         let GroupErrand::VerifyTransaction(asked) = errand;
         let VerifyTransaction { errand, transactional_id, producer, version } = asked;
         let part = TopicPartition {
-            topic: TopicName::new(CONSUMER_OFFSETS).expect("a legal name"),
+            topic: TopicName::new(CONSUMER_OFFSETS)
+                .expect("the name of the internal topic is valid"),
             partition: shard,
         };
         let partitions =
             Partitions { id: transactional_id, producer, partitions: vec![part], version };
-        // Detached: it ends with the answer, which the shard takes whenever it comes.
+        // Detached: the task ends when it has delivered the result, which the shard accepts at any
+        // time.
         drop(env::spawn(async move {
             let verdict = self.join_transaction(partitions).await;
             let producer = producer.id;
             let verified = GroupCommand::TransactionVerified { errand, producer, verdict };
-            // A shard that was thrown away meanwhile has forgotten who asked.
+            // A shard that was unloaded in the meantime no longer has the pending request.
             let _ = self.groups.call(shard, verified).await;
         }));
     }

@@ -1,5 +1,6 @@
 //! The component that hosts the group and transaction coordinators. Their state machines are in
-//! `crate::coordinator`; this module connects them to partitions and routes requests to their shards.
+//! `crate::coordinator`; this module connects them to partitions and routes requests to their
+//! shards.
 //!
 //! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
 //!   partition of an internal topic.
@@ -116,7 +117,7 @@ fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coord
     groups
 }
 
-/// Groups hear of topics and configs that change.
+/// Notifies the group coordinator when topics or configs change.
 fn tell_of_changes(metadata: &MetadataStore, groups: &Arc<Coordinator<Groups>>) {
     let groups = Arc::downgrade(groups);
     metadata.subscribe(Box::new(move |before, after| {

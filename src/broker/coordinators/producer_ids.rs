@@ -1,6 +1,7 @@
-//! Producer ids, handed out from memory out of blocks that the metadata journal grants (Kafka's `RPCProducerIdManager`).
+//! Allocates producer ids from blocks that are reserved in the metadata log (Kafka's
+//! `RPCProducerIdManager`).
 //!
-//! Ids left of a block are lost at a restart, so an id is never given twice.
+//! The unused ids of a block are discarded on restart, so no id is ever issued twice.
 
 use std::sync::{Arc, Weak};
 
@@ -13,12 +14,12 @@ use crate::env;
 use crate::metadata::{MetadataError, MetadataStore, ProducerIdBlock};
 use crate::types::ProducerId;
 
-/// The block in use.
+/// Issues ids from the current block.
 #[derive(Debug)]
 pub struct ProducerIds {
     /// Never held across I/O.
     block: Mutex<Option<ProducerIdBlock>>,
-    /// Held while a new block is written, so that many producers at once take one block.
+    /// Held while a new block is written, so that concurrent callers reserve only one block.
     refilling: Mutex<()>,
     store: Arc<MetadataStore>,
     this: Weak<Self>,
@@ -30,10 +31,10 @@ impl ProducerIdSource for ProducerIds {
         if id.is_none()
             && let Some(this) = self.this.upgrade()
         {
-            // Detached: whoever asks again finds the new block, or has it tried again.
+            // Detached: the next caller finds the new block, or triggers another attempt.
             drop(env::spawn_blocking(move || {
                 if let Err(error) = this.refill() {
-                    tracing::error!(%error, "no producer ids can be allocated");
+                    tracing::error!(%error, "failed to reserve a block of producer ids; InitProducerId fails until a retry succeeds");
                 }
             }));
         }
@@ -42,7 +43,7 @@ impl ProducerIdSource for ProducerIds {
 }
 
 impl ProducerIds {
-    /// Without a block until the first id is asked for.
+    /// The first block is reserved when the first id is needed.
     pub(super) fn new(store: Arc<MetadataStore>) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             block: Mutex::default(),
@@ -52,17 +53,17 @@ impl ProducerIds {
         })
     }
 
-    /// The next id of the block, if one is left.
+    /// Takes the next id of the block, if one is left.
     fn take(&self) -> Option<ProducerId> {
         take_first(&mut self.block.lock())
     }
 
-    /// True if an id is left.
+    /// Returns true if the block has an id left.
     fn is_at_hand(&self) -> bool {
         self.block.lock().as_ref().is_some_and(|block| block.count > 0)
     }
 
-    /// Takes a new block unless something of the last one is left. Blocks on the metadata journal.
+    /// Reserves a new block if the current one is exhausted. Blocks on the metadata log.
     fn refill(&self) -> Result<(), MetadataError> {
         let _refilling = self.refilling.lock();
         if !self.is_at_hand() {
@@ -72,7 +73,7 @@ impl ProducerIds {
         Ok(())
     }
 
-    /// The next id; takes a new block if none is left. Blocks on the metadata journal.
+    /// Returns the next id, reserving a new block if necessary. Blocks on the metadata log.
     fn next(&self) -> Result<ProducerId, MetadataError> {
         loop {
             if let Some(id) = self.take() {

@@ -1,4 +1,4 @@
-//! The log of a coordinator's shard: one partition of an internal topic.
+//! Stores a coordinator shard in one partition of an internal topic.
 
 use std::io;
 use std::sync::Arc;
@@ -19,11 +19,12 @@ use crate::metadata::{ConfigResource, MetadataStore};
 use crate::observe::Health;
 use crate::types::{PartitionIndex, ProducerIdAndEpoch, Timestamp};
 
-/// What `/readyz` says to do about a log that cannot be loaded.
+/// The remedy that `/readyz` suggests for a log that cannot be loaded.
 const REMEDY: &str =
     "if the log is damaged, stop the coordinators and run `highwater repair --data-dir DIR`";
 
-/// A partition of an internal topic, found anew for each use: the topic may be deleted and made again.
+/// A partition of an internal topic. It is looked up for each use, because the topic may be deleted
+/// and recreated.
 #[derive(Clone, Debug)]
 pub(super) struct CoordinatorLog {
     pub(super) env: Env,
@@ -113,7 +114,7 @@ impl ShardLog for CoordinatorLog {
 }
 
 impl CoordinatorLog {
-    /// Shows in `/readyz` whether the shard could be loaded.
+    /// Reports in `/readyz` whether the shard could be loaded.
     fn report_health(&self, error: Option<&ShardLogError>) {
         let subject = format!("the coordinator of {}-{}", self.topic, self.index);
         match error {
@@ -142,7 +143,7 @@ impl CoordinatorLog {
         self.partitions.find_by_name(self.topic, self.index)
     }
 
-    /// Blocks.
+    /// Returns the partition, opening its log if necessary. Blocks.
     fn open(&self) -> Result<Arc<Partition>, ShardLogError> {
         match self.find() {
             Lookup::Open(partition) => Ok(partition),
@@ -208,7 +209,8 @@ fn compression(partition: &Partition) -> Compression {
     }
 }
 
-/// A batch as Kafka's coordinators write it: with sequence 0, whether it has a producer or not.
+/// Builds a batch as Kafka's coordinators do: with base sequence 0, whether or not it has a
+/// producer.
 fn build(
     compression: Compression,
     producer: Option<ProducerIdAndEpoch>,
@@ -230,7 +232,7 @@ fn build(
     builder.build()
 }
 
-/// `None` for a record without a key, which says nothing.
+/// Returns `None` for a record without a key, which carries no state.
 fn translate<'a>(entry: &LogEntry<'a>) -> Option<LoggedEntry<'a>> {
     let logged = match entry.kind {
         LogEntryKind::Record { key, value, transaction } => {
@@ -252,7 +254,8 @@ mod tests {
         LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, TopicName, TransactionVersion, Uuid,
     };
 
-    /// The offset that Kafka 4.4.0's group `g-txn` has of a transaction, and the marker that follows it.
+    /// A transactional offset commit that Kafka 4.4.0 wrote for the group `g-txn`, and the marker
+    /// that follows it.
     const KAFKAS_OFFSET: &str = "00000000000000000000007f0000000002b66a7011001000000000000001a229e7d06c000001a229e7d06c00000000000000020003000000000000000198010000002c00010005672d74786e00076f6666736574730000000060000400000000000000020000000007696e2074786e000001a229e7d06701001083caeab00f1243948eef03d352a6777900";
     const KAFKAS_MARKER: &str = "0000000000000001000000420000000002f69f7585003000000000000001a229e7d07d000001a229e7d07d00000000000000020004ffffffff000000012000000008000000010c00000000000000";
 
@@ -271,7 +274,7 @@ mod tests {
             from_hex("83caeab00f1243948eef03d352a67779").try_into().expect("16 bytes");
         let record = encode(&GroupRecord::OffsetCommit {
             group: "g-txn".into(),
-            topic: TopicName::new("offsets").expect("legal"),
+            topic: TopicName::new("offsets").expect("the name is valid"),
             partition: PartitionIndex::new(0),
             value: Some(OffsetCommitValue {
                 offset: Offset::new(2),
@@ -284,7 +287,7 @@ mod tests {
         });
         let now = Timestamp::new(1_795_999_387_756);
         let built = build(BatchTemplate::default().compression, Some(producer(3)), &[record], now)
-            .expect("memory");
+            .expect("building in memory cannot fail");
         assert_eq!(at(built, 0), from_hex(KAFKAS_OFFSET));
 
         let marker = Marker {
@@ -294,7 +297,7 @@ mod tests {
             version: TransactionVersion::V2,
         };
         let now = Timestamp::new(1_795_999_387_773);
-        let built = build_marker(&marker, now).expect("memory");
+        let built = build_marker(&marker, now).expect("building in memory cannot fail");
         assert_eq!(at(built, 1), from_hex(KAFKAS_MARKER));
     }
 }

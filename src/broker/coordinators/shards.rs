@@ -1,4 +1,5 @@
-//! What the coordinators of the broker share: their parts, which shard keeps a name and the way there, which shards there are.
+//! What the group and transaction coordinators have in common: starting a coordinator, mapping a
+//! key to its shard, and calling shards.
 
 use std::sync::{Arc, Weak};
 
@@ -28,7 +29,7 @@ pub(super) struct CoordinatorParts {
 }
 
 impl CoordinatorParts {
-    /// The coordinator of a state machine.
+    /// Creates the coordinator for a state machine.
     pub(super) fn start<M: Coordinated>(
         self,
         coordinates: CoordinatorOf,
@@ -66,33 +67,33 @@ impl CoordinatorParts {
     }
 }
 
-/// A state machine that the broker has a coordinator of.
+/// A state machine for which the broker hosts a coordinator.
 pub(crate) trait Coordinated: Machine {
-    /// The topic whose partitions are its shards.
+    /// The internal topic whose partitions store its shards.
     const TOPIC: &'static str;
 
-    /// Its coordinator.
+    /// Returns the coordinator that runs this state machine.
     fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>>;
 }
 
 /// Why a shard cannot be reached.
 #[derive(Debug, thiserror::Error)]
 pub enum CoordinatorError {
-    /// The internal topic could not be made.
+    /// The internal topic could not be created.
     #[error("{topic} cannot be created: {source}")]
     NoTopic {
-        /// Which one.
+        /// The name of the topic.
         topic: &'static str,
-        /// Why.
+        /// The cause.
         source: CreateTopicError,
     },
-    /// The shard did not answer.
+    /// The call to the shard failed.
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
 impl Coordinators {
-    /// Makes sure that the shards of a coordinator have a place: creates its topic when it is first needed.
+    /// Creates the coordinator's internal topic if it does not exist.
     pub(super) fn ensure_topic_of<M: Coordinated>(
         self: &Arc<Self>,
     ) -> Step<Result<(), CoordinatorError>> {
@@ -107,8 +108,8 @@ impl Coordinators {
         }))
     }
 
-    /// Sends a command to the shard that keeps `name`. It is queued, behind those that came earlier, before this returns,
-    /// unless the very first one must create the topic.
+    /// Sends a command to the shard that owns `name`. The command is queued in order before this
+    /// returns, unless the internal topic must be created first.
     pub(super) fn call_shard_of<M: Coordinated>(
         self: &Arc<Self>,
         name: &str,
@@ -126,7 +127,7 @@ impl Coordinators {
         })
     }
 
-    /// Sends a command to every shard that has a log; the answers in order of the shards.
+    /// Sends a command to every shard that has a log. Returns the responses in shard order.
     pub(super) fn call_each_shard_of<M: Coordinated>(
         &self,
         command: impl Fn() -> M::Command,
@@ -160,26 +161,28 @@ impl Coordinators {
         (std::mem::take(&mut *shared.0.lock()), visited)
     }
 
-    /// About how much memory the shard that keeps `name` takes: nothing that it knows of `name` takes more.
+    /// Returns the approximate memory of the shard that owns `name`, an upper bound for the state
+    /// of `name`.
     pub(super) fn state_bytes_of<M: Coordinated>(&self, name: &str) -> usize {
         self.shard_of::<M>(name).map_or(0, |shard| M::coordinator(self).state_bytes(shard))
     }
 
-    /// Shards that have a log are read at once, in the background, so that time-outs and expiry go on after a restart and
-    /// transactions that are prepared end.
+    /// Loads the shards that have a log in the background, so that timeouts and expiry resume after
+    /// a restart, and prepared transactions complete.
     pub(super) fn load_shards_of<M: Coordinated>(&self) {
         for shard in shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC) {
             M::coordinator(self).load(shard);
         }
     }
 
-    /// The partition of the coordinator's topic that keeps `name`; `None` before the topic exists.
+    /// Returns the partition of the internal topic that owns `name`, or `None` if the topic does
+    /// not exist yet.
     pub(super) fn shard_of<M: Coordinated>(&self, name: &str) -> Option<PartitionIndex> {
         Some(partition_for(name, self.metadata.image().topic(M::TOPIC)?.partitions.len()))
     }
 }
 
-/// The partitions of an internal topic that something was written to.
+/// Returns the partitions of an internal topic that have a log.
 fn shards_on_disk(
     image: &Image,
     partitions: &PartitionRegistry,
@@ -190,12 +193,13 @@ fn shards_on_disk(
     all.map(PartitionIndex::new).filter(|index| partitions.holds(topic, *index)).collect()
 }
 
-/// Kafka's choice: the absolute value of Java's hash of the name, modulo the number of partitions.
+/// Maps a key to a shard as Kafka does: the absolute value of Java's string hash, modulo the number
+/// of partitions.
 fn partition_for(name: &str, partitions: usize) -> PartitionIndex {
     let hash = name
         .encode_utf16()
         .fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    // Kafka's `Utils.abs`: the smallest number has no absolute value and counts as 0.
+    // Kafka's `Utils.abs`: `i32::MIN` has no absolute value and maps to 0.
     let positive = hash.checked_abs().unwrap_or(0);
     let count = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
     PartitionIndex::new(positive % count)

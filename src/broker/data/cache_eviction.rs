@@ -1,5 +1,5 @@
-//! Caches give way: when requests wait for the whole budget, cached log tails and idle fetch
-//! sessions are dropped. Consumers then read from the page cache, and open new sessions.
+//! Drops the tail caches and idle fetch sessions when requests are waiting for the memory budget.
+//! Consumers then read from the page cache and open new sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ impl DataPlane {
             return;
         }
         let this = Arc::clone(self);
-        // Detached: it changes no file and ends by itself.
+        // Detached: the task changes no file and ends by itself.
         drop(env::spawn_blocking(move || {
             this.fetch_sessions.evict_idle(this.env.clock.monotonic());
             for partition in this.partitions.open_partitions() {

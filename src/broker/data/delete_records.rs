@@ -1,5 +1,5 @@
-//! DeleteRecords: raises the log start. Unlike in Kafka the new start is on disk before the answer, so that a crash does not
-//! bring deleted records back.
+//! DeleteRecords: advances the log start offset. Unlike in Kafka, the new offset is on disk before
+//! the response is sent, so a crash cannot bring deleted records back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,39 +13,39 @@ use crate::broker::step::{Step, off_thread};
 use crate::env::is_no_room;
 use crate::types::Offset;
 
-/// What is to be deleted from one partition.
+/// The records to delete from one partition.
 #[derive(Clone, Debug)]
 pub struct DeleteRecords {
-    /// Which.
+    /// The partition.
     pub partition: Lookup,
-    /// First offset to stay; −1 for the high watermark.
+    /// The first offset to keep, or -1 for the high watermark.
     pub before: Offset,
 }
 
-/// Why nothing was deleted.
+/// Why no records were deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// There is no such partition.
+    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
-    /// An internal topic.
+    /// The topic is internal.
     #[error("records of internal topics cannot be deleted")]
     InternalTopic,
-    /// The topic's `cleanup.policy` has no `delete`.
+    /// The topic's `cleanup.policy` does not include `delete`.
     #[error("the topic's cleanup policy does not allow deletion")]
     Policy,
-    /// Beyond the high watermark.
+    /// The offset is negative or above the high watermark.
     #[error("the offset is out of range")]
     OutOfRange,
-    /// The disk failed.
+    /// The log could not be opened, or its log directory could not be written.
     #[error("the log directory failed")]
     Storage,
-    /// The sync took longer than the request allows.
+    /// The sync did not complete within the request's timeout.
     #[error("the request timed out")]
     TimedOut,
 }
 
-/// New log starts in the order of the request.
+/// The new log start offsets, in request order.
 pub type DeletedRecords = Vec<Result<Offset, DeleteRecordsError>>;
 
 impl DataPlane {
@@ -85,8 +85,8 @@ impl DataPlane {
         results
     }
 
-    /// On a full disk the checkpoint needs the space that the deletion frees, so that must not wait
-    /// for the next retention pass. The client's retry then succeeds.
+    /// Frees the deleted segments now. On a full disk the checkpoint needs that space, so this
+    /// cannot wait for the next retention pass. The client's retry then succeeds.
     fn free_deleted_segments(&self, partition: &Arc<Partition>) {
         let mut appender = partition.lock();
         if partition.is_retired() {

@@ -1,7 +1,7 @@
 //! ListOffsets and OffsetForLeaderEpoch.
 //!
-//! An answer that states an end of the log waits for the sync that covers what was appended before the question, so that
-//! everyone finds their own writes.
+//! A response that depends on the end of the log waits for the sync of everything appended before
+//! the request, so that clients always see their own writes.
 
 use std::sync::Arc;
 
@@ -15,52 +15,53 @@ use crate::broker::step::{Step, off_thread};
 use crate::log::{Isolation, TimeQuery};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
-/// A question about one partition.
+/// An offset lookup in one partition.
 #[derive(Clone, Debug)]
 pub struct OffsetQuestion {
-    /// Which.
+    /// The partition.
     pub partition: Lookup,
-    /// Epoch that the client believes in; −1 for none.
+    /// The leader epoch known to the client, or -1.
     pub current_leader_epoch: LeaderEpoch,
-    /// What is asked.
+    /// The offset to find.
     pub query: OffsetQuery,
 }
 
-/// What ListOffsets can ask.
+/// The kinds of offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
-    /// First offset of the log (−2); also the earliest local one (−4), since there is no other tier.
+    /// The log start offset (-2). Also the earliest local offset (-4), since there is no remote
+    /// tier.
     Earliest,
-    /// End of what the consumer may read (−1).
+    /// The high watermark or last stable offset, depending on the isolation level (-1).
     Latest,
-    /// The record with the largest timestamp (−3).
+    /// The record with the largest timestamp (-3).
     MaxTimestamp,
-    /// The first record at or after a time.
+    /// The first record at or after a timestamp.
     At(Timestamp),
-    /// Last offset of another tier, or first one that waits for it (−5, −6): there is none.
+    /// The latest tiered offset or the earliest offset pending upload (-5, -6). Neither exists.
     Tiered,
-    /// End of the largest known epoch at or below this one (OffsetForLeaderEpoch).
+    /// The end offset of the largest known epoch at or below this one (OffsetForLeaderEpoch).
     EndOfEpoch(LeaderEpoch),
 }
 
-/// An offset with what is known about it; −1 for what is not.
+/// The result of an offset lookup. Unknown fields are -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
     /// The offset.
     pub offset: Offset,
-    /// Its timestamp where the question was about time.
+    /// The record's timestamp, for lookups by time.
     pub timestamp: Timestamp,
-    /// The epoch it was written in.
+    /// The leader epoch of the offset.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl ListedOffset {
-    /// Nothing found.
+    /// No matching offset.
     pub const NONE: Self =
         Self { offset: Offset::NONE, timestamp: Timestamp::NONE, leader_epoch: LeaderEpoch::NONE };
 }
 
-/// Answers in the order of the questions. The errors are those of a fetch, but for `OutOfRange`.
+/// The results, in request order. The errors are those of a fetch, except `OutOfRange`.
 pub type ListedOffsets = Vec<Result<ListedOffset, FetchError>>;
 
 impl DataPlane {
@@ -92,7 +93,7 @@ impl DataPlane {
     }
 }
 
-/// True if the answer needs neither a log to be opened nor files to be searched.
+/// Returns true if the lookup needs neither to open a log nor to search files.
 fn is_quick(question: &OffsetQuestion) -> bool {
     let searches = matches!(question.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_));
     match &question.partition {
@@ -104,7 +105,7 @@ fn is_quick(question: &OffsetQuestion) -> bool {
     }
 }
 
-/// A wait for the syncs that the answers depend on.
+/// Returns a waiter for the syncs on which the results depend.
 fn hold_for_ends(questions: &[OffsetQuestion]) -> Arc<SyncWait> {
     let wait = SyncWait::new();
     for question in questions {
@@ -152,11 +153,11 @@ fn answer(question: &OffsetQuestion, isolation: Isolation) -> Result<ListedOffse
         Lookup::Unknown => return Err(FetchError::UnknownPartition),
     };
     match closed.readable() {
-        // Since a moment ago: what was just written is in memory.
+        // The log was opened a moment ago, so its records are still in memory.
         Readable::Open(partition) => answer_open(&partition, question, isolation),
         Readable::Unwritten(leader_epoch) => answer_unwritten(question, leader_epoch),
         Readable::OnDisk if closed.lacks_leader() => Err(FetchError::NOT_LEADER),
-        // It was tried to open it.
+        // Opening the log has just failed.
         Readable::OnDisk => Err(FetchError::Storage),
         Readable::Removed => Err(FetchError::UnknownPartition),
     }
@@ -180,7 +181,8 @@ fn answer_open(
     match question.query {
         OffsetQuery::Earliest => {
             let start = ends.view.log_start;
-            // The next record will be of the current epoch, as Kafka notes when it becomes the leader.
+            // In an empty log, the next record will have the current epoch. Kafka records the same
+            // when it becomes the leader.
             let epoch = if start == ends.view.log_end {
                 partition.leader_epoch()
             } else {
@@ -200,7 +202,7 @@ fn answer_open(
     }
 }
 
-/// An empty log.
+/// Resolves a lookup in a partition without a log, as if the log were empty.
 fn answer_unwritten(
     question: &OffsetQuestion,
     leader_epoch: LeaderEpoch,
@@ -228,7 +230,7 @@ fn search(
     let found = ends.view.offset_at(query, end);
     partition.files_were_read();
     let found = found.map_err(|e| read_failed(partition, e.into()))?;
-    // A hit that the consumer may not see yet counts as none.
+    // Ignore a record that the consumer may not see yet.
     let found = found.filter(|found| found.offset < end);
     Ok(found.map_or(ListedOffset::NONE, |found| ListedOffset {
         offset: found.offset,

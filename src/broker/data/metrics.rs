@@ -1,9 +1,10 @@
-//! What the use cases count.
+//! Produce metrics, and a gauge guard shared with fetch.
 
 use crate::log::Appended;
 use crate::observe::{Gauge, Metrics};
 
-/// The appends of one request: summed first, so that each counter, which all threads share, is touched once.
+/// The totals of one request's appends. They are summed first, so that each shared counter is
+/// updated only once.
 #[derive(Debug, Default)]
 pub(super) struct Appends {
     records: u64,
@@ -15,7 +16,7 @@ pub(super) struct Appends {
 }
 
 impl Appends {
-    /// Adds an append of `bytes`, or that there was none.
+    /// Adds a batch of `bytes`; `appended` is `None` if it was rejected.
     pub(super) fn add(&mut self, bytes: usize, appended: Option<&Appended>) {
         match appended {
             None => {
@@ -32,7 +33,7 @@ impl Appends {
         }
     }
 
-    /// Counts them.
+    /// Adds the totals to the metrics.
     pub(super) fn count_in(self, metrics: &Metrics) {
         metrics.produce_requests.add(self.batches + self.duplicates + self.failed);
         metrics.messages_in.add(self.records);
@@ -48,7 +49,7 @@ impl Appends {
     }
 }
 
-/// Something that waits now; counted until it is dropped.
+/// Counts a waiting request in a gauge until it is dropped.
 pub(super) struct Waiting<'a>(&'a Gauge);
 
 impl<'a> Waiting<'a> {

@@ -1,5 +1,5 @@
-//! Matches the checkpoints and manifests found at startup with the partition directories: an entry
-//! without a directory is either left over from a deleted topic or proof of a lost log.
+//! Matches the checkpoints and manifests found at startup with the partition directories. An entry
+//! without a directory is either left over from a deleted topic or evidence of a lost log.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,9 +11,10 @@ use crate::metadata::Image;
 use crate::storage::deleted_name;
 use crate::types::{BrokerId, TopicId, TopicPartition, Uuid};
 
-/// Discards entries that the first release kept for a deleted topic until its next periodic checkpoint. They
-/// are recognised by that topic's `-delete` directory, which is kept about as long. If the entry was
-/// the successor's after all, its log is merely recovered and cleaned from the beginning. Blocks.
+/// Discards the entries of a deleted topic, which the first release kept until its next periodic
+/// checkpoint. They are recognized by the topic's `-delete` directory, which is kept for about as
+/// long. If an entry did belong to the new topic, its log is merely recovered and cleaned from the
+/// beginning. Blocks.
 pub(super) fn discard_inherited(
     directory: &Arc<DataDirectory>,
     being_deleted: &[String],
@@ -34,7 +35,7 @@ pub(super) fn discard_inherited(
         let Some(topic) = image.topic(name.topic.as_str()) else { continue };
         let ids = deleted.get(stem(&deleted_name(name, Uuid::ZERO)));
         let has_predecessor = ids.is_some_and(|ids| ids.iter().any(|id| *id != topic.id));
-        // A clean stop wrote the entries of every log that was in use.
+        // A clean shutdown wrote current entries for every log in use.
         let is_current = directory.manifest().topic_of(name) == Some(topic.id)
             || (held.contains(name) && !directory.needs_recovery());
         if has_predecessor && !is_current {
@@ -44,8 +45,8 @@ pub(super) fn discard_inherited(
     }
 }
 
-/// Adds the partitions that had a log but have no directory to `found`, and returns them. They fail
-/// to open, and keep their checkpoint entries.
+/// Adds the partitions that had a log but have no directory to `found`, and returns them. They will
+/// fail to open, and keep their checkpoint entries.
 pub(super) fn add_absent(
     directories: &[Arc<DataDirectory>],
     found: &mut Found,
@@ -66,7 +67,7 @@ pub(super) fn add_absent(
             if !recorded.contains_key(name) && directories.iter().any(is_listed) {
                 continue;
             }
-            // If the metadata names a log directory that is unavailable, the log may well be there.
+            // If the metadata names an unavailable log directory, the log may be there.
             let place = match state.directory_of(node) {
                 Some(id) => directories.iter().find(|directory| directory.id() == id),
                 None => Some(directory),
@@ -89,12 +90,12 @@ pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &Found) {
     }
 }
 
-/// Partitions with an entry in any checkpoint that was read at startup.
+/// Returns the partitions that have an entry in any checkpoint read at startup.
 fn checkpointed(directory: &DataDirectory) -> BTreeSet<&TopicPartition> {
     CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_start(*kind).keys()).collect()
 }
 
-/// The name of a `-delete` directory without its unique suffix.
+/// Returns the name of a `-delete` directory without its unique suffix.
 fn stem(name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }

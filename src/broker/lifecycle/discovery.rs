@@ -1,10 +1,11 @@
-//! What lies in the log directories when the broker starts, and which of it belongs there.
+//! Discovers the partition directories at startup, and reconciles them with the metadata.
 //!
-//! - A partition that the metadata does not know is set aside (`-stray`), as Kafka does; but if its topic is known to be deleted,
-//!   the deletion that a crash has cut short is finished.
-//! - Of two directories of one partition the one counts that the metadata names; the other is set aside.
-//! - Where the metadata names another directory than the one that holds the partition, it is told (Kafka's
-//!   `ReplicaManager.maybeUpdateTopicAssignment`).
+//! - A partition that the metadata does not know is renamed to `-stray`, as in Kafka. If its topic
+//!   is known to be deleted, the interrupted deletion is finished instead.
+//! - If two log directories hold the same partition, the one named by the metadata is used and the
+//!   other copy becomes a stray.
+//! - If the metadata names a different log directory than the one that holds the partition, the
+//!   metadata is updated (Kafka's `ReplicaManager.maybeUpdateTopicAssignment`).
 
 use std::sync::Arc;
 
@@ -26,20 +27,20 @@ use crate::observe::Metrics;
 use crate::storage::{LastStop, LogDirectory, OpenDirectoryError};
 use crate::types::{BrokerId, TopicPartition};
 
-/// What there is.
+/// The result of discovery.
 #[derive(Debug)]
 pub(super) struct FoundPartitions {
-    /// Where the partitions lie.
     pub(super) placement: Placement,
     pub(super) sync_threads: SyncThreads,
-    /// Moves that go on.
+    /// Interrupted moves to resume.
     pub(super) moves: Vec<Arc<Move>>,
-    /// Partitions that had a log and have no directory.
+    /// Partitions that had a log but have no directory.
     pub(super) absent: Vec<TopicPartition>,
 }
 
-/// Takes note of what lies in the log directories, and starts the threads that sync them. A directory that fails here is left
-/// out, unless it holds the metadata. Blocks.
+/// Discovers the partitions in all log directories and starts their sync threads. A directory that
+/// fails is marked offline, unless it holds the metadata log or the process is out of file
+/// descriptors, which fail the startup. Blocks.
 pub(super) fn start_directories(
     args: &mut OpenBroker,
     image: &Image,
@@ -116,7 +117,7 @@ fn start_directory(
     Ok((directory, queues))
 }
 
-/// Adds the partitions of one directory.
+/// Adds the partitions of one log directory to `found`, resolving duplicates.
 fn take_in(
     found: &mut Found,
     held: Vec<TopicPartition>,
@@ -137,18 +138,18 @@ fn take_in(
         };
         tracing::error!(
             partition = %name,
-            served = %kept.path().display(),
-            "two log directories hold the partition"
+            kept = %kept.path().display(),
+            "found the partition in two log directories; renaming the duplicate to -stray"
         );
         rename_to_stray(left.env(), left.path(), &name);
         if let Err(error) = left.sync_names() {
-            tracing::warn!(directory = %left.path().display(), %error, "a renamed stray is not synced");
+            tracing::warn!(directory = %left.path().display(), %error, "failed to sync the rename of a stray partition directory");
         }
         found.insert(name, kept);
     }
 }
 
-/// Corrects what the metadata says about the places of logs.
+/// Updates the directory assignments in the metadata to match the disks.
 fn tell_metadata(args: &OpenBroker, image: &Image, found: &Found) {
     let node = args.settings.node_id;
     let wrong = found.iter().filter_map(|(name, directory)| {
@@ -165,14 +166,17 @@ fn tell_metadata(args: &OpenBroker, image: &Image, found: &Found) {
         return;
     }
     wrong.sort_unstable_by_key(|wrong| (wrong.topic, wrong.partition));
-    tracing::info!(partitions = wrong.len(), "the metadata is told where partitions lie");
-    // Without it everything is served all the same, and the next start tells again.
+    tracing::info!(
+        partitions = wrong.len(),
+        "updating log directory assignments in the metadata to match the disks"
+    );
+    // The partitions are served regardless, and the next startup tries again.
     if let Err(error) = args.metadata.assign_directories(wrong) {
-        tracing::warn!(%error, "the metadata does not know where partitions lie");
+        tracing::warn!(%error, "failed to update log directory assignments in the metadata; retrying at the next startup");
     }
 }
 
-/// The partitions of a directory that the image knows; the others are set aside.
+/// Returns the partitions of a log directory that the image knows, and sets the others aside.
 fn known_partitions(
     env: &Env,
     directory: &LogDirectory,
@@ -195,7 +199,7 @@ fn known_partitions(
         }
     }
     if strays && let Err(error) = directory.sync_names() {
-        tracing::warn!(directory = %directory.path().display(), %error, "renamed strays are not synced");
+        tracing::warn!(directory = %directory.path().display(), %error, "failed to sync the renames of stray partition directories");
     }
     known
 }

@@ -1,5 +1,6 @@
-//! Copies of partitions (`-future` directories) that an earlier life left: finished, continued or removed, as their state says
-//! (see `moves`; Kafka's `LogManager.recoverAbandonedFutureLogs`).
+//! Handles the future logs (`-future` directories) left by moves that a previous run did not
+//! finish. Depending on the state of its move, each is promoted, resumed or deleted (see
+//! `background::moves`; Kafka's `LogManager.recoverAbandonedFutureLogs`).
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use crate::metadata::Image;
 use crate::storage::{deleted_name, stray_name};
 use crate::types::{DirectoryId, TopicPartition};
 
-/// A `-future` directory.
+/// A `-future` directory found at startup.
 #[derive(Debug)]
 pub(super) struct FoundCopy {
     pub(super) name: TopicPartition,
@@ -24,29 +25,29 @@ pub(super) struct FoundCopy {
     pub(super) directory: Arc<DataDirectory>,
 }
 
-/// What becomes of a copy.
+/// What to do with a future log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// The metadata was told that it is the log.
+    /// The move was committed, so the future log replaces the current log.
     TakesThePlace,
-    /// It is completed.
+    /// The copy continues.
     GoesOn,
-    /// It is of no use.
+    /// The future log is obsolete.
     Goes,
-    /// Its partition may lie in a directory that does not work: nothing is touched.
+    /// The current log may be in an offline directory, so nothing is changed.
     Waits,
 }
 
-/// What is known when the fate of a copy is decided.
+/// The facts that determine the action for a future log.
 #[derive(Clone, Copy, Debug)]
 struct Circumstances {
-    /// The directory that it lies in.
+    /// The log directory that holds the future log.
     here: DirectoryId,
-    /// The directory with the log, if one has it.
+    /// The log directory that holds the current log, if any.
     log_in: Option<DirectoryId>,
-    /// The directory that the metadata names.
+    /// The log directory that the metadata assigns.
     named: Option<DirectoryId>,
-    /// Some directory could not be looked into.
+    /// Some log directory could not be read.
     some_failed: bool,
 }
 
@@ -60,13 +61,14 @@ fn fate(known: Circumstances) -> Fate {
     match known.log_in {
         Some(_) if known.some_failed => Fate::Waits,
         Some(_) => Fate::GoesOn,
-        // Metadata that cannot name directories: the source was renamed and the copy was to follow.
+        // The metadata version has no directory assignments. The source was renamed, and renaming
+        // the future log was the next step.
         None if known.named.is_none() && !known.some_failed => Fate::TakesThePlace,
         None => Fate::Waits,
     }
 }
 
-/// Settles all copies; the moves that go on.
+/// Handles all future logs, and returns the moves to resume.
 pub(super) fn settle_copies(
     args: &OpenBroker,
     image: &Image,
@@ -80,11 +82,11 @@ pub(super) fn settle_copies(
     for copy in copies {
         let files = args.env.files.as_ref();
         let topic = image.topic(copy.name.topic.as_str());
-        // A copy says from its first moment on which topic it is of.
+        // A future log records its topic id before anything else.
         let id = match topic_id_in(files, &copy.path) {
             Ok(id) => id,
             Err(error) => {
-                tracing::error!(copy = %copy.path.display(), %error, "cannot read the topic id of a future log; leaving it for the next start");
+                tracing::error!(future_log = %copy.path.display(), %error, "cannot read the topic id of a future log; leaving it for the next startup");
                 continue;
             }
         };
@@ -112,27 +114,31 @@ pub(super) fn settle_copies(
             }
             Fate::GoesOn | Fate::Goes => remove(files, &copy.path),
             Fate::Waits => {
-                tracing::warn!(copy = %copy.path.display(), "the copy of a partition waits for a log directory to come back");
+                tracing::warn!(future_log = %copy.path.display(), "keeping a future log until an unavailable log directory is restored");
             }
         }
     }
     moves
 }
 
-/// Killed before it said so, it holds no records yet.
+/// Returns true if a future log has no segments, as after a crash before its topic id was written.
 fn is_empty(files: &dyn FileSystem, copy: &FoundCopy) -> bool {
     let listed = files.list(&copy.path);
     listed.is_ok_and(|entries| entries.iter().all(|entry| !entry.name.contains(".log")))
 }
 
-/// The source is renamed first: a Kafka that finds two directories of one partition does not start.
+/// Replaces the current log with the future log. The source is renamed first, because Kafka refuses
+/// to start if it finds two directories for one partition.
 fn take_the_place(args: &OpenBroker, scheduler: &Agenda, found: &mut Found, copy: &FoundCopy) {
     let files = args.env.files.as_ref();
     if let Some(source) = found.get(&copy.name) {
         let gone = source.path().join(deleted_name(&copy.name, args.env.random.uuid()));
         let renamed = files.rename(&source.path().join(copy.name.to_string()), &gone);
         if let Err(error) = renamed.and_then(|()| sync_or_defer(source)) {
-            source.fail(&format!("moving {} away failed: {error}", copy.name));
+            source.fail(&format!(
+                "renaming the source directory of moved partition {} failed: {error}",
+                copy.name
+            ));
             found.insert(copy.name.clone(), Arc::clone(source));
             return;
         }
@@ -143,16 +149,17 @@ fn take_the_place(args: &OpenBroker, scheduler: &Agenda, found: &mut Found, copy
     found.insert(copy.name.clone(), Arc::clone(&copy.directory));
     match renamed {
         Ok(()) => {
-            tracing::info!(partition = %copy.name, to = %copy.directory.path().display(), "a move was finished")
+            tracing::info!(partition = %copy.name, to = %copy.directory.path().display(), "completed an interrupted partition move")
         }
         Err(error) => {
-            copy.directory.fail(&format!("taking {} in failed: {error}", copy.name));
+            copy.directory
+                .fail(&format!("renaming the future log of {} failed: {error}", copy.name));
         }
     }
 }
 
-/// Without a descriptor or disk space the next checkpoint syncs the directory. If a crash undoes
-/// the rename before that, the next start repeats it.
+/// Syncs a log directory. If file descriptors or disk space are short, the next checkpoint syncs it
+/// instead; if a crash undoes the rename before that, the next startup repeats it.
 fn sync_or_defer(directory: &Arc<DataDirectory>) -> std::io::Result<()> {
     match directory.sync_names() {
         Err(error) if is_no_room(&error) => {
@@ -168,17 +175,17 @@ fn set_aside(args: &OpenBroker, copy: &FoundCopy) {
     let renamed = args.env.files.rename(&copy.path, &to).and_then(|()| copy.directory.sync_names());
     match renamed {
         Ok(()) => {
-            tracing::warn!(copy = %copy.path.display(), renamed = %to.display(), "the metadata does not know this partition, set aside")
+            tracing::warn!(future_log = %copy.path.display(), renamed = %to.display(), "found a future log of an unknown partition; renamed it to -stray")
         }
         Err(error) => {
-            tracing::error!(copy = %copy.path.display(), %error, "a copy of an unknown partition cannot be set aside")
+            tracing::error!(future_log = %copy.path.display(), %error, "found a future log of an unknown partition, but failed to rename it to -stray")
         }
     }
 }
 
 fn remove(files: &dyn FileSystem, path: &Path) {
     if let Err(error) = LogCopy::remove(files, path) {
-        tracing::warn!(copy = %path.display(), %error, "a useless copy could not be removed");
+        tracing::warn!(future_log = %path.display(), %error, "failed to delete an obsolete future log");
     }
 }
 
@@ -194,7 +201,7 @@ mod tests {
         fate(Circumstances { here: B, log_in, named, some_failed })
     }
 
-    /// The rows of the table in `moves`.
+    /// Covers the rows of the table in `background::moves`.
     #[test]
     fn each_state_of_a_move_is_continued_from_where_it_is() {
         assert_eq!(fate_of(Some(A), Some(A), false), Fate::GoesOn, "copying");
@@ -212,7 +219,11 @@ mod tests {
     #[test]
     fn a_copy_may_be_all_that_is_left_while_a_directory_is_missing() {
         assert_eq!(fate_of(None, Some(A), true), Fate::Waits);
-        assert_eq!(fate_of(None, Some(A), false), Fate::Waits, "the named one was replaced");
+        assert_eq!(
+            fate_of(None, Some(A), false),
+            Fate::Waits,
+            "the assigned directory was replaced"
+        );
         assert_eq!(fate_of(None, None, true), Fate::Waits);
         assert_eq!(fate_of(Some(A), Some(A), true), Fate::Waits);
         assert_eq!(fate_of(None, Some(B), true), Fate::TakesThePlace, "it was committed");

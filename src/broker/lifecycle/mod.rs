@@ -25,28 +25,29 @@ use crate::observe::{Health, Metrics};
 use crate::storage::LogDirectory;
 use crate::types::TopicPartition;
 
-/// What a broker is made of.
+/// The arguments of [`Broker::open`](super::Broker::open).
 #[derive(Debug)]
 pub struct OpenBroker {
-    /// Clock, random numbers, files.
+    /// The clock, random source and file system.
     pub env: Env,
-    /// The settings in force.
+    /// The broker config, including the dynamic overrides in the metadata.
     pub settings: Arc<BrokerSettings>,
     /// The open metadata store.
     pub metadata: Arc<MetadataStore>,
     /// The log directories, locked and open, in the order of `log.dirs`.
     pub directories: Vec<LogDirectory>,
-    /// Those that could not be used: their partitions are offline.
+    /// The log directories that are unusable. Their partitions are offline.
     pub failed_directories: Vec<FailedDirectory>,
-    /// The one budget of bytes.
+    /// The broker-wide memory budget.
     pub budget: Arc<ByteBudget>,
-    /// Counters and gauges of everything.
+    /// The broker's metrics.
     pub metrics: Arc<Metrics>,
-    /// For probes.
+    /// The state reported by health probes.
     pub health: Arc<Health>,
-    /// Requested by the broker itself when no log directory is left.
+    /// The broker requests shutdown itself if it cannot continue, for example when all log
+    /// directories are offline.
     pub shutdown: Shutdown,
 }
 
-/// Partitions by the directory that holds them.
+/// Maps each partition to the log directory that holds it.
 type Found = HashMap<TopicPartition, Arc<DataDirectory>>;

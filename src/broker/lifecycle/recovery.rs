@@ -1,9 +1,10 @@
-//! Recovery of the logs in a directory that was not stopped cleanly, in the background, and how far it is; also the opening of all
-//! logs of one that has lost the checkpoint of log starts.
+//! Background log recovery after an unclean shutdown. It also opens all logs of a directory whose
+//! log start offset checkpoint was lost.
 //!
-//! The broker answers meanwhile: a partition that is asked for is recovered by whoever asks, and finished ones are served. The
-//! threads of one directory share a list; each takes the next log from it until none is left or the broker stops. What was
-//! not opened then stays unclean.
+//! The broker serves requests in the meantime: recovered partitions are available, and a request
+//! for any other partition recovers it first. The threads of one log directory take logs from a
+//! shared list until it is empty or the broker shuts down. Logs that were not opened by then remain
+//! unclean.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,10 +17,10 @@ use crate::broker::log_dir::DataDirectory;
 use crate::broker::registry::{ClosedPartition, OpenPartitionError};
 use crate::env::{self, Clock, Shutdown};
 
-/// How often it says how far it is, over all of its logs.
+/// The number of progress messages per log directory.
 const REPORTS: usize = 10;
 
-/// The work of one directory.
+/// The recovery of one log directory.
 #[derive(Debug)]
 pub(super) struct Recovering {
     directory: Arc<DataDirectory>,
@@ -33,7 +34,7 @@ pub(super) struct Recovering {
 }
 
 impl Recovering {
-    /// Starts the threads.
+    /// Starts recovering on `threads` threads of the blocking pool.
     pub(super) fn start(broker: &Broker, directory: &Arc<DataDirectory>, threads: usize) {
         let left = broker.partitions.unopened(directory);
         if left.is_empty() {
@@ -51,34 +52,34 @@ impl Recovering {
             shutdown: broker.shutdown.clone(),
         });
         let why = match directory.needs_recovery() {
-            true => "not stopped cleanly, recovering",
-            false => "the checkpoint of log starts is lost, looking into every log",
+            true => "recovering logs after an unclean shutdown",
+            false => "opening all logs to rebuild the lost log start offset checkpoint",
         };
         tracing::info!(
             directory = %directory.path().display(), partitions = recovering.total, threads,
-            "{why}; partitions are served as they are done, and first when they are asked for"
+            "{why}; each partition is served once it is ready, and requested partitions go first"
         );
         directory.metrics().recovery_logs_left.add(recovering.total as i64);
         for _ in 0..threads {
             let recovering = Arc::clone(&recovering);
-            // Detached on purpose: it ends with its list or at shutdown.
+            // Detached: the task ends when the list is empty or the broker shuts down.
             drop(env::spawn_blocking(move || recovering.work()));
         }
     }
 
     fn work(&self) {
-        // The guard is gone before the work begins.
+        // The block releases the lock before the log is opened.
         while let Some(closed) = { self.left.lock().pop() }
             && !self.shutdown.is_requested()
         {
             match closed.open() {
                 Ok(_) | Err(OpenPartitionError::Removed) => {}
                 Err(OpenPartitionError::Stopped) => return,
-                // Reported when it was found to be missing.
+                // A missing log was reported when it was detected.
                 Err(_) if closed.is_missing() => _ = self.failed.fetch_add(1, Ordering::Relaxed),
                 Err(error) => {
                     self.failed.fetch_add(1, Ordering::Relaxed);
-                    tracing::error!(partition = %closed.name(), %error, "recovery failed");
+                    tracing::error!(partition = %closed.name(), %error, "failed to recover the log; the partition is offline");
                 }
             }
             self.one_is_done();
@@ -97,9 +98,9 @@ impl Recovering {
         let failed = self.failed.load(Ordering::Relaxed);
         if done < self.total {
             let percent = done * 100 / self.total;
-            tracing::info!(%directory, percent, done, of = self.total, seconds, "recovering");
+            tracing::info!(%directory, percent, done, total = self.total, seconds, "log directory recovery in progress");
         } else {
-            tracing::info!(%directory, partitions = done, failed, seconds, "recovered");
+            tracing::info!(%directory, partitions = done, failed, seconds, "log directory recovery finished");
             if failed == 0 {
                 self.directory.mark_recovered();
             }

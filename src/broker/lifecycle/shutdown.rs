@@ -1,4 +1,4 @@
-//! The stop of the broker's data, and whether it was a clean one.
+//! Shuts the broker down, and determines whether the shutdown was clean.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,30 +12,33 @@ use crate::env;
 use crate::metadata::MetadataError;
 use crate::storage::CleanShutdown;
 
-/// The first thing that went wrong in a stop. The directories that it concerns have no mark of a clean one: the next start recovers
-/// them.
+/// The first error of a shutdown. The affected log directories get no clean shutdown marker, so the
+/// next startup recovers them.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseError {
-    /// A log or a checkpoint of this directory could not be written, as was logged then.
+    /// A log or checkpoint in this directory could not be written. The cause has been logged.
     #[error("{} went offline", .0.display())]
     Directory(PathBuf),
-    /// Concerns all directories.
+    /// The metadata log could not be closed. This affects all directories.
     #[error("the metadata log could not be closed: {0}")]
     Metadata(#[from] MetadataError),
-    /// All else is on disk.
-    #[error("{} could not be marked: {}", .0.display(), .1)]
+    /// The clean shutdown marker could not be written. Everything else is on disk.
+    #[error("failed to write the clean shutdown marker in {}: {}", .0.display(), .1)]
     Mark(PathBuf, io::Error),
-    /// A fault of ours, which was reported when it happened. Concerns all directories.
+    /// A thread panicked while closing logs, and the panic has been reported. This affects all
+    /// directories.
     #[error("closing the logs panicked")]
     Panicked,
 }
 
 impl Broker {
-    /// Ends the background work, syncs and closes every log, writes the checkpoints, closes the metadata store and marks the
-    /// stop as clean where everything is. The front ends have stopped before. Blocks.
+    /// Stops the background work, syncs and closes every log, writes the checkpoints, closes the
+    /// metadata store, and writes the clean shutdown marker in each directory that qualifies. The
+    /// front ends must already have stopped. Blocks.
     ///
     /// # Errors
-    /// Whatever fails, all the rest is closed. A directory that was offline before is no failure of the stop.
+    /// After an error, everything else is still closed. A directory that was already offline is not
+    /// an error.
     pub fn close(&self) -> Result<(), CloseError> {
         let mut online = self.partitions.directories().to_vec();
         online.retain(|directory| !directory.is_offline());
@@ -50,12 +53,13 @@ impl Broker {
         }
     }
 
-    /// Afterwards nobody changes a file but through a partition that is open, and no further one is opened.
+    /// Afterwards, files change only through partitions that are already open.
     fn end_background(&self) {
         self.shutdown.request();
         self.coordinators.stop_groups();
         self.coordinators.stop_transactions();
-        // In one group, and first: the recovery or removal of a large log may take longer than the stop is given.
+        // Request these syncs first, as one group: waiting for the recovery or removal of a large
+        // log may exceed the shutdown timeout.
         self.partitions.open_partitions().iter().for_each(sync_unless_resting);
         self.background.close();
         self.partitions.close();
@@ -66,11 +70,12 @@ impl Broker {
         let mut partitions = self.partitions.open_partitions();
         for partition in &partitions {
             partition.retire();
-            // Closing moves the recovery point.
+            // Closing a log advances its recovery point.
             partition.directory().mark_changed();
         }
         self.sync_threads.close();
-        // The last are closed first, and give their descriptors to the others.
+        // Logs are closed from the end of the list, so the active ones go first and free their
+        // descriptors for the idle ones.
         partitions.sort_by_cached_key(|partition| !partition.lock().rests());
         let closed = close_logs(partitions, self.partitions.logs_at_a_time());
         for directory in self.partitions.directories() {
@@ -79,11 +84,12 @@ impl Broker {
         closed
     }
 
-    /// Closes every directory, with `mark` those that the next start need not look at.
+    /// Closes every log directory, writing `mark` in those that need no recovery.
     fn close_directories(&self, mark: Option<CleanShutdown>) -> Result<(), CloseError> {
         let mut outcome = Ok(());
         for directory in self.partitions.directories() {
-            // What was not opened after an unclean stop was not recovered either, so the next start must look again.
+            // A log that was not opened after an unclean shutdown has not been recovered, so the
+            // next startup must recover the directory again.
             let recovered =
                 !directory.needs_recovery() || self.partitions.unopened(directory).is_empty();
             let closed = directory.close(mark.filter(|_| recovered));
@@ -95,21 +101,21 @@ impl Broker {
     }
 }
 
-/// Those that rest may be more than can be open at once.
+/// Skips idle logs, because there may be more of them than can be open at once.
 fn sync_unless_resting(partition: &Arc<Partition>) {
     if !partition.lock().rests() {
         partition.queue_sync();
     }
 }
 
-/// Closes logs, several at a time: each waits for a few small syncs.
+/// Closes logs in parallel, because each waits for a few small fsyncs.
 fn close_logs(partitions: Vec<Arc<Partition>>, at_a_time: usize) -> Result<(), CloseError> {
     let threads = partitions.len().min(at_a_time);
     let left = Arc::new(Mutex::new(partitions));
     let closing: Vec<_> = (1..threads)
         .filter_map(|_| {
             let left = Arc::clone(&left);
-            // Without a thread the others do its part.
+            // If a thread cannot be started, the others do its share.
             env::spawn_thread("close", move || close_each(&left)).ok()
         })
         .collect();
@@ -119,7 +125,7 @@ fn close_logs(partitions: Vec<Arc<Partition>>, at_a_time: usize) -> Result<(), C
 }
 
 fn close_each(left: &Mutex<Vec<Arc<Partition>>>) {
-    // The guard is gone before the work begins: others take theirs meanwhile.
+    // The block releases the lock before the log is closed, so other threads can proceed.
     while let Some(partition) = { left.lock().pop() } {
         if partition.directory().is_offline() {
             continue;
@@ -127,7 +133,7 @@ fn close_each(left: &Mutex<Vec<Arc<Partition>>>) {
         let closed =
             partition.directory().open_logs().retry(|| partition.lock().log.close_or_defer());
         if let Err(error) = closed {
-            // The stop is not marked as clean then.
+            // An offline directory gets no clean shutdown marker.
             partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
         }
     }

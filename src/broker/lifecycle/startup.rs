@@ -1,4 +1,4 @@
-//! Start of the broker's data.
+//! Builds the broker from its components and starts its background work.
 
 use std::sync::{Arc, Weak};
 
@@ -30,8 +30,9 @@ use crate::metadata::Image;
 use crate::storage::OpenDirectoryError;
 
 impl Broker {
-    /// Finds what lies in the log directories and starts the background work. Logs are opened on first use; after an
-    /// unclean stop they are recovered in the background as well. Blocks; called inside the async runtime.
+    /// Discovers the partitions in the log directories and starts the background work. Logs are
+    /// opened on first use; after an unclean shutdown they are also recovered in the background.
+    /// Must be called inside the async runtime. Blocks.
     pub fn open(mut args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
         let scheduler = Agenda::new(Arc::clone(&args.env.clock));
@@ -98,15 +99,15 @@ impl Broker {
     fn resume_moves(&self, found: Vec<Arc<Move>>) {
         for job in found {
             let name = job.name().clone();
-            tracing::info!(partition = %name, to = %job.to().path().display(), "a move goes on");
+            tracing::info!(partition = %name, to = %job.to().path().display(), "resuming an interrupted partition move");
             if let Err(error) = self.moves.begin(job) {
-                tracing::error!(partition = %name, %error, "a move does not go on before the next start");
+                tracing::error!(partition = %name, %error, "failed to resume a partition move; retrying at the next startup");
             }
         }
     }
 
-    /// Opens every partition of the directories that were not stopped cleanly, which recovers it, and of those that have lost what
-    /// says where logs start.
+    /// Opens all logs in the directories that were shut down uncleanly, which recovers them, and in
+    /// those that have lost their log start offset checkpoint.
     fn start_recovery(self: &Arc<Self>) {
         for directory in self.partitions.directories() {
             let knows_starts = directory.log_start_checkpoint() == LogStartCheckpoint::Read;

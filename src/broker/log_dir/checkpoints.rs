@@ -10,8 +10,9 @@ use parking_lot::MutexGuard;
 use std::io;
 use std::sync::Arc;
 
-/// All of a directory. The cleaner and the mover write theirs as well. Recovery points come last, so that syncs under way reach
-/// the interim snapshots meanwhile.
+/// All checkpoints of a log directory, in write order. The recovery point comes last, so that syncs
+/// in progress have time to reach the interim snapshots. The cleaner and the mover also write
+/// checkpoints.
 pub(in crate::broker) const CHECKPOINTS: [Checkpoint; 4] = [
     Checkpoint::LogStart,
     Checkpoint::HighWatermark,
@@ -19,7 +20,7 @@ pub(in crate::broker) const CHECKPOINTS: [Checkpoint; 4] = [
     Checkpoint::RecoveryPoint,
 ];
 
-/// What the checkpoints of a directory say of a copy that is made in it.
+/// The checkpoint entries of a future log in its target directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Incoming {
     pub recovery_point: Offset,
@@ -29,7 +30,7 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Its value in a checkpoint; `None` where the file has no entry for it.
+    /// Returns the entry for one checkpoint, or `None` if the file has none for this log.
     pub fn value(&self, kind: Checkpoint) -> Option<Offset> {
         match kind {
             Checkpoint::RecoveryPoint => Some(self.recovery_point),
@@ -41,7 +42,7 @@ impl Incoming {
 }
 
 impl DataDirectory {
-    /// How the log of `partition` must be opened.
+    /// Returns how the log of `partition` must be opened.
     pub fn start_mode(&self, partition: &TopicPartition) -> StartMode {
         if self.needs_recovery() {
             let recovery_point =
@@ -52,19 +53,20 @@ impl DataDirectory {
         }
     }
 
-    /// What tells damage in the log of `partition` from a torn tail.
+    /// Returns the evidence that distinguishes corruption in the log of `partition` from a torn
+    /// write.
     pub(in crate::broker) fn evidence(&self, partition: &TopicPartition) -> Evidence {
         let synced_to =
             self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
         Evidence { synced_to, cache_survived: self.cache_survived }
     }
 
-    /// Was there one that says where logs start?
+    /// Returns whether the log start offset checkpoint was read at startup or was lost.
     pub fn log_start_checkpoint(&self) -> LogStartCheckpoint {
         self.log_start_checkpoint
     }
 
-    /// What a checkpoint said at the start, including entries of topics that were deleted.
+    /// Returns a checkpoint as read at startup, including entries of deleted topics.
     pub fn checkpoint_at_start(&self, kind: Checkpoint) -> &OffsetCheckpoint {
         match kind {
             Checkpoint::RecoveryPoint => &self.recovery_points,
@@ -74,7 +76,8 @@ impl DataDirectory {
         }
     }
 
-    /// A partition's checkpoint entry as read at startup, unless it belongs to a deleted topic.
+    /// Returns a partition's checkpoint entry as read at startup, unless it belongs to a deleted
+    /// topic.
     pub(crate) fn checkpoint_entry(
         &self,
         kind: Checkpoint,
@@ -84,13 +87,13 @@ impl DataDirectory {
         entry.filter(|_| !self.stale.is_hidden(partition))
     }
 
-    /// The highest offset in a partition's checkpoint entries at startup.
+    /// Returns the highest offset in a partition's checkpoint entries at startup.
     pub(in crate::broker) fn known_end(&self, partition: &TopicPartition) -> Offset {
         let entries = CHECKPOINTS.iter().filter_map(|kind| self.checkpoint_entry(*kind, partition));
         entries.max().unwrap_or(Offset::ZERO)
     }
 
-    /// True if this partition of this very topic is known to have had a log here.
+    /// Returns true if the partition is known to have had a log here under this topic id.
     pub(in crate::broker) fn had_log(&self, partition: &TopicPartition, topic: TopicId) -> bool {
         match self.manifest.topic_of(partition) {
             Some(recorded) => recorded == topic,
@@ -98,7 +101,7 @@ impl DataDirectory {
         }
     }
 
-    /// True if, in addition, its recovery point was above 0 at startup.
+    /// Like [`Self::had_log`], but also requires a recovery point above 0 at startup.
     pub(in crate::broker) fn had_synced_records(
         &self,
         partition: &TopicPartition,
@@ -108,7 +111,7 @@ impl DataDirectory {
             && self.had_log(partition, topic)
     }
 
-    /// The checkpoint entries under this name no longer apply; schedules their removal from disk.
+    /// Invalidates the checkpoint entries under this name, and schedules their removal from disk.
     pub(in crate::broker) fn discard_entries(self: &Arc<Self>, partition: &TopicPartition) {
         if CHECKPOINTS.iter().any(|kind| self.checkpoint_at_start(*kind).contains_key(partition)) {
             self.stale.hide(partition);
@@ -123,8 +126,9 @@ impl DataDirectory {
         self.listener.on_event(self, DirectoryEvent::HasStaleEntries);
     }
 
-    /// Records whose checkpoint entries these are before their directories are renamed. Otherwise a
-    /// crash could leave entries that look like the lost log of a successor. Blocks.
+    /// Records in the manifest which topic these checkpoint entries belong to, before the partition
+    /// directories are renamed. Otherwise a crash could leave entries that look like the lost log
+    /// of a new topic with the same name. Blocks.
     pub(in crate::broker) fn record_deleted(&self, topic: TopicId, partitions: &[TopicPartition]) {
         let recorded = self.open_logs().retry(|| self.manifest.record(topic, partitions));
         if let Err(error) = recorded.and_then(|()| self.manifest.sync()) {
@@ -132,24 +136,25 @@ impl DataDirectory {
         }
     }
 
-    /// The next checkpoints tell of a copy.
+    /// Includes a future log in subsequent checkpoints.
     pub fn expect_incoming(&self, partition: &TopicPartition, incoming: Incoming) {
         self.incoming.lock().insert(partition.clone(), incoming);
     }
 
-    /// The copy is the log by now, or is none any more.
+    /// Removes a future log from subsequent checkpoints, because it has become current or was
+    /// abandoned.
     pub fn forget_incoming(&self, partition: &TopicPartition) {
         self.incoming.lock().remove(partition);
     }
 
-    /// What a checkpoint says of all copies.
+    /// Returns the entries of all future logs for one checkpoint.
     pub fn incoming(&self, kind: Checkpoint) -> Vec<(TopicPartition, Offset)> {
         let incoming = self.incoming.lock();
         let values = incoming.iter().map(|(name, copy)| Some((name.clone(), copy.value(kind)?)));
         values.flatten().collect()
     }
 
-    /// Held while the values of a checkpoint are collected and written.
+    /// Returns the lock to hold while a checkpoint's values are collected and written.
     pub fn lock_checkpoints(&self) -> MutexGuard<'_, ()> {
         self.checkpointing.lock()
     }
@@ -160,7 +165,8 @@ impl DataDirectory {
         let Some(directory) = files.as_ref() else { return Ok(()) };
         let written = self.open_logs().retry(|| directory.write_checkpoint(kind, offsets));
         if let Err(error) = &written {
-            // No room is no damage: the old checkpoint is still valid and only makes recovery longer.
+            // A full disk is not a failure of the directory: the old checkpoint remains valid, and
+            // only makes recovery take longer.
             if !is_no_room(error) {
                 self.fail(&format!("writing {} failed: {error}", kind.file_name()));
             }
@@ -169,8 +175,9 @@ impl DataDirectory {
     }
 }
 
-/// What a checkpoint says; `None` if it is lost. One that is damaged counts as lost, as in Kafka: logs are then recovered and
-/// cleaned from their beginning, and logs that records were deleted from tell where they start.
+/// Reads a checkpoint, or returns `None` if it is lost. A corrupt checkpoint counts as lost, as in
+/// Kafka: logs are then recovered and cleaned from the beginning, and logs with deleted records
+/// supply their own log start offset.
 pub(super) fn read_checkpoint(
     directory: &LogDirectory,
     kind: Checkpoint,
@@ -180,10 +187,10 @@ pub(super) fn read_checkpoint(
     }
     match directory.read_checkpoint(kind) {
         Err(error @ OpenDirectoryError::Damaged { .. }) => {
-            tracing::error!(%error, "a damaged checkpoint counts as lost");
-            // Kafka does not start with one, and starts without.
+            tracing::error!(%error, "checkpoint file is corrupt; treating it as missing");
+            // Kafka refuses to start with a corrupt checkpoint, but starts without one.
             if let Err(error) = directory.remove_checkpoint(kind) {
-                tracing::warn!(checkpoint = kind.file_name(), %error, "the damaged checkpoint stays");
+                tracing::warn!(checkpoint = kind.file_name(), %error, "failed to delete the corrupt checkpoint file");
             }
             Ok(None)
         }

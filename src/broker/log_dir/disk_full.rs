@@ -1,26 +1,27 @@
-//! Remembers that a disk has no room, so that its operator is told: once when it begins, now and then while it lasts, and when
-//! it is over. One for each log directory, shared by all threads.
+//! Rate-limits the log messages about a full disk: one when appends start failing, one periodically
+//! while they fail, and one when they succeed again. Each log directory has one instance, shared by
+//! all threads.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Nobody is told more often than this, however many appends are refused.
+/// The minimum interval between messages, however many appends are rejected.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
-/// Whether there is room for appends.
+/// Tracks whether appends are failing for lack of disk space or file descriptors.
 #[derive(Debug, Default)]
 pub struct Room {
-    /// Somebody was told that there is none.
+    /// A failure has been logged, and no append has succeeded since.
     lacking: AtomicBool,
-    /// When it may be told again, on the monotonic clock.
+    /// The monotonic time before which no further failure is logged.
     told_until_ms: AtomicU64,
-    /// Appends refused since it was told.
+    /// Appends rejected since the last message.
     refused: AtomicU64,
 }
 
 impl Room {
-    /// An append was refused at `now`, on the monotonic clock. If it is time to tell: how many were refused since the last
-    /// time.
+    /// Records an append that was rejected at the monotonic time `now`. If a message is due,
+    /// returns the number of appends rejected since the last one.
     pub fn refused(&self, now: Duration) -> Option<u64> {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let until_ms = self.told_until_ms.load(Ordering::Relaxed);
@@ -35,7 +36,8 @@ impl Room {
         })
     }
 
-    /// An append was taken: true if there was no room before, which is over. One load of a line that hardly ever changes.
+    /// Records a successful append, and returns true if it ends a logged shortage. Usually costs
+    /// one load of a rarely written cache line.
     pub fn appended(&self) -> bool {
         self.lacking.load(Ordering::Relaxed) && self.lacking.swap(false, Ordering::Relaxed)
     }
@@ -50,13 +52,13 @@ mod tests {
     #[test]
     fn it_is_told_at_once_then_every_ten_seconds_and_when_it_is_over() {
         let room = Room::default();
-        assert!(!room.appended(), "nothing was lacking");
+        assert!(!room.appended(), "no append had failed");
         assert_eq!(room.refused(SECOND), Some(1));
         assert_eq!(room.refused(2 * SECOND), None);
         assert_eq!(room.refused(10 * SECOND), None);
         assert_eq!(room.refused(11 * SECOND), Some(3));
         assert!(room.appended());
-        assert!(!room.appended(), "told once");
+        assert!(!room.appended(), "the recovery is logged once");
     }
 
     #[test]

@@ -10,25 +10,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A log directory that could not be used at the start.
+/// A log directory that was unusable at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedDirectory {
-    /// Which.
     pub path: PathBuf,
-    /// What the system said.
+    /// The error message.
     pub reason: String,
 }
 
 impl FailedDirectory {
-    /// Says so in the log.
+    /// Logs the failure and records it.
     pub fn of(path: PathBuf, error: &OpenDirectoryError) -> Self {
         let reason = error.to_string();
-        tracing::error!(directory = %path.display(), reason, "the log directory cannot be used, its partitions are offline");
+        tracing::error!(directory = %path.display(), reason, "failed to open the log directory; its partitions are offline");
         Self { path, reason }
     }
 }
 
-/// How many directories are left, and who is told.
+/// Counts the online log directories and reports failures. Shared by all log directories.
 #[derive(Debug)]
 pub struct DirectoryFailures {
     online: AtomicUsize,
@@ -40,7 +39,8 @@ pub struct DirectoryFailures {
 }
 
 impl DirectoryFailures {
-    /// `directories` are online; when the last one fails, or the one with the metadata, `shutdown` is requested.
+    /// Starts with `directories` online. `shutdown` is requested when the last one fails, or the
+    /// one that holds the metadata log.
     pub fn new(
         directories: usize,
         metadata: Arc<MetadataStore>,
@@ -53,7 +53,7 @@ impl DirectoryFailures {
         Arc::new(Self { online, metadata, shutdown, health, metrics, open_logs })
     }
 
-    /// A directory that was counted could not be taken in.
+    /// Records that a directory that was counted as online failed during startup.
     pub fn start_failed(&self, failed: &FailedDirectory) {
         self.online.fetch_sub(1, Ordering::AcqRel);
         self.health.directory_failed(failed.path.clone(), failed.reason.clone());
@@ -65,13 +65,15 @@ impl DirectoryFailures {
         self.metadata.directory_failed(directory.id);
         let left = self.online.fetch_sub(1, Ordering::AcqRel) - 1;
         if left == 0 {
-            tracing::error!("no log directory is left online, the broker stops");
+            tracing::error!("all log directories are offline; shutting down");
             self.shutdown.request();
         } else if self.metadata.directory() == path {
-            tracing::error!("the log directory with the metadata is offline, the broker stops");
+            tracing::error!(
+                "the log directory that holds the metadata log is offline; shutting down"
+            );
             self.shutdown.request();
         } else {
-            tracing::error!(directory = %path.display(), left, "its partitions are offline until the next start finds it in order");
+            tracing::error!(directory = %path.display(), online_directories = left, "log directory failed; its partitions are offline until it is repaired and the broker restarts");
         }
     }
 }

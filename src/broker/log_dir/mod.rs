@@ -1,7 +1,13 @@
-//! One log directory as the broker runs it: its sync thread, its state, what its checkpoints said at the start.
+//! The runtime state of one log directory (an entry of `log.dirs`).
 //!
-//! A failed write or sync takes the directory offline for the life of the process: nothing is appended to it any more, reads
-//! answer KAFKA_STORAGE_ERROR, and it never gets the mark of a clean stop. If no directory is left the broker stops.
+//! A failed write or sync takes the directory offline until the broker restarts: it accepts no
+//! appends, reads fail with KAFKA_STORAGE_ERROR, and it gets no clean shutdown marker.
+//!
+//! - `checkpoints`, `stale_entries`: the offset checkpoints, and their entries for deleted topics.
+//! - `failures`: counts offline directories and shuts the broker down if necessary.
+//! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
+//! - `open_logs`: limits the file descriptors that logs hold.
+//! - `events`: what a directory reports to its listener.
 
 mod checkpoints;
 mod disk_full;
@@ -39,10 +45,10 @@ use crate::storage::{
 };
 use crate::types::{DirectoryId, TopicPartition};
 
-/// How long a slow append is remembered.
+/// How long appends stay on the blocking pool after a stall.
 const STALL_MEMORY: Duration = Duration::from_millis(100);
 
-/// One log directory in use.
+/// A log directory in use.
 #[derive(Debug)]
 pub struct DataDirectory {
     env: Env,
@@ -51,7 +57,8 @@ pub struct DataDirectory {
     last_stop: LastStop,
     /// The previous run ended without a reboot or a failed sync.
     cache_survived: bool,
-    /// As found at the start; what was not opened in this life is written back unchanged.
+    /// The checkpoints as read at startup. Entries of logs that are never opened are written back
+    /// unchanged.
     recovery_points: OffsetCheckpoint,
     log_starts: OffsetCheckpoint,
     log_start_checkpoint: LogStartCheckpoint,
@@ -59,26 +66,27 @@ pub struct DataDirectory {
     cleaned: OffsetCheckpoint,
     stale: StaleEntries,
     manifest: Manifest,
-    /// Copies that are about to become logs here: what the checkpoints say of them.
+    /// The checkpoint entries of future logs that are about to become current in this directory.
     incoming: Mutex<BTreeMap<TopicPartition, Incoming>>,
-    /// Held from collecting the values of a checkpoint until they are written, so that older ones never come last.
+    /// Held while a checkpoint's values are collected and written, so that older values never
+    /// overwrite newer ones.
     checkpointing: Mutex<()>,
-    /// Taken out by the clean stop, which consumes it.
+    /// Taken by `close`, which consumes it.
     files: Mutex<Option<LogDirectory>>,
     listener: Arc<dyn DirectoryListener>,
     offline: OnceLock<String>,
     failures: Arc<DirectoryFailures>,
-    /// Something that a checkpoint holds has moved since the last one.
+    /// A checkpointed offset has changed since the last checkpoint.
     changed: AtomicBool,
-    /// Some of its logs were written to and have not been put to rest since; a look at them is planned.
+    /// Some logs may hold files or a tail cache, and an idle check is scheduled.
     awake: AtomicBool,
-    /// Monotonic milliseconds until which appends keep off the async threads.
+    /// The monotonic time, in milliseconds, until which appends avoid the async threads.
     stalled_until_ms: AtomicU64,
     room: Room,
 }
 
 impl DataDirectory {
-    /// Reads the checkpoints and starts the sync threads. Blocks.
+    /// Reads the partition manifest and the checkpoints. Blocks.
     pub(super) fn start(
         env: &Env,
         directory: LogDirectory,
@@ -128,46 +136,44 @@ impl DataDirectory {
             directory.mark_recovered();
         }
         if some_are_lost {
-            // They are written also where nothing happens.
+            // Rewrite lost checkpoints even if no offset changes.
             directory.mark_changed();
         }
         Ok(directory)
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// `directory.id`.
+    /// Returns the `directory.id`.
     pub fn id(&self) -> DirectoryId {
         self.id
     }
 
-    /// Clock, randomness, files.
     pub fn env(&self) -> &Env {
         &self.env
     }
 
-    /// What the broker counts.
     pub fn metrics(&self) -> &Metrics {
         &self.failures.metrics
     }
 
-    /// True once a write or sync failed.
+    /// Returns true once a write or sync has failed.
     pub fn is_offline(&self) -> bool {
         self.offline.get().is_some()
     }
 
-    /// True if the last owner did not stop cleanly, so that logs are recovered when they are opened.
+    /// Returns true if the previous shutdown was unclean, so that logs are recovered when they are
+    /// opened.
     pub fn needs_recovery(&self) -> bool {
         self.last_stop == LastStop::Unclean
     }
 
-    /// No log awaits recovery, so none has a hole that a power cut has left.
+    /// Records that all logs have been recovered, so none contains a hole left by a power loss.
     pub(in crate::broker) fn mark_recovered(&self) {
         boot_mark::set(self.env.files.as_ref(), &self.path);
-        // It may have failed meanwhile.
+        // The directory may have failed concurrently.
         if self.is_offline() {
             boot_mark::clear(self.env.files.as_ref(), &self.path);
         }
@@ -181,7 +187,7 @@ impl DataDirectory {
         &self.manifest
     }
 
-    /// The logs that hold descriptors, in this and all other log directories.
+    /// Returns the list of logs with open files, which all log directories share.
     pub(in crate::broker) fn open_logs(&self) -> &OpenLogs {
         &self.failures.open_logs
     }
@@ -190,73 +196,78 @@ impl DataDirectory {
         &self.failures.health
     }
 
-    /// Takes it offline for good.
+    /// Takes the directory offline until the broker restarts.
     pub fn fail(&self, reason: &str) {
         if self.offline.set(reason.to_owned()).is_ok() {
-            tracing::error!(directory = %self.path.display(), reason, "log directory goes offline");
+            tracing::error!(directory = %self.path.display(), reason, "taking the log directory offline after an I/O error");
             boot_mark::clear(self.env.files.as_ref(), &self.path);
             self.failures.one_failed(self, reason);
         }
     }
 
-    /// An append was refused because the disk is full or no further file may be opened.
+    /// Reports an append that was rejected because the disk is full or the process is out of file
+    /// descriptors.
     pub fn append_refused(&self, partition: &dyn Display, error: &io::Error) {
         self.failures.metrics.no_room.increment();
         if let Some(refused) = self.room.refused(self.env.clock.monotonic()) {
-            tracing::error!(directory = %self.path.display(), %partition, %error, refused, "no room: producers are told to try again");
+            tracing::error!(directory = %self.path.display(), %partition, %error, rejected_appends = refused, "disk full or out of file descriptors; rejecting appends with KAFKA_STORAGE_ERROR");
         }
     }
 
-    /// An append was taken.
+    /// Reports a successful append.
     pub fn appended(&self) {
         if self.room.appended() {
-            tracing::info!(directory = %self.path.display(), "there is room again: producers are served");
+            tracing::info!(directory = %self.path.display(), "disk space and file descriptors are available again; accepting appends");
         }
     }
 
-    /// An append took long: for a while the next ones go by way of the blocking pool, so that they hold nobody else up.
+    /// Records a stalled append. For a short time, appends run on the blocking pool so that they do
+    /// not delay other connections.
     pub fn note_stall(&self, now: Duration) {
         self.stalled_until_ms
             .fetch_max(millis(now.saturating_add(STALL_MEMORY)), Ordering::Relaxed);
     }
 
-    /// True shortly after an append took long.
+    /// Returns true shortly after a stalled append.
     pub fn is_stalled(&self, now: Duration) -> bool {
         millis(now) < self.stalled_until_ms.load(Ordering::Relaxed)
     }
 
-    /// Something that a checkpoint holds has moved: plans the next one.
+    /// Records that a checkpointed offset has changed, which schedules a checkpoint.
     pub fn mark_changed(self: &Arc<Self>) {
-        // The load first: appends come here millions of times between two checkpoints and must not write the line.
+        // Load first: millions of appends reach this between two checkpoints, and must not write to
+        // the shared cache line.
         if !self.changed.load(Ordering::Relaxed) && !self.changed.swap(true, Ordering::AcqRel) {
             self.listener.on_event(self, DirectoryEvent::OffsetsChanged);
         }
     }
 
-    /// One of its logs was written to: plans a look at which of them are idle.
+    /// Records that a log was written or read, which schedules an idle check.
     pub fn mark_awake(self: &Arc<Self>) {
-        // The load first, as in `mark_changed`.
+        // Load first, as in `mark_changed`.
         if !self.awake.load(Ordering::Relaxed) && !self.awake.swap(true, Ordering::AcqRel) {
             self.listener.on_event(self, DirectoryEvent::Active);
         }
     }
 
-    /// Clears that mark before the look.
+    /// Clears the active flag at the start of an idle check.
     pub fn begin_rest(&self) {
         self.awake.store(false, Ordering::Release);
     }
 
-    /// Clears the mark before the values are collected; true if it was set.
+    /// Clears the changed flag before checkpoint values are collected, and returns its previous
+    /// value.
     pub fn take_changed(&self) -> bool {
         self.changed.swap(false, Ordering::AcqRel)
     }
 
-    /// Makes creations, renames and removals in it durable. Blocks.
+    /// Fsyncs the directory, making creations, renames and removals in it durable. Blocks.
     pub fn sync_names(&self) -> io::Result<()> {
         self.open_logs().retry(|| self.env.files.sync_dir(&self.path))
     }
 
-    /// Ends the sync thread and, if `mark` is given and nothing failed, marks the clean stop. Blocks.
+    /// Releases the directory, and writes the clean shutdown marker if one is given and the
+    /// directory is online. The sync threads must have been closed. Blocks.
     pub fn close(&self, mark: Option<CleanShutdown>) -> io::Result<()> {
         let Some(directory) = self.files.lock().take() else { return Ok(()) };
         mark.filter(|_| !self.is_offline()).map_or(Ok(()), |mark| directory.close_cleanly(mark))

@@ -1,11 +1,11 @@
-//! Keeps the descriptors that logs hold within the limit of the process.
+//! Keeps the file descriptors held by logs within the process's limit.
 //!
-//! Logs with open files are listed in the order in which they opened them. Above the budget the
-//! oldest are closed at once instead of after the usual idle time. A log with unsynced appends must
-//! be synced through the descriptor it was written with, so it is queued for a sync and closed by
-//! the sync thread afterwards. One list serves all log directories.
+//! Logs with open files are listed in the order in which they opened them. When the budget is
+//! exceeded, the oldest are closed immediately rather than after the usual idle time. A log with
+//! unsynced appends must be synced through the descriptor that wrote them, so it is queued for a
+//! sync and closed afterwards by the sync thread. One list serves all log directories.
 //!
-//! Lock order: a partition's appender, then the list. No log is closed while the list is locked.
+//! Lock order: a partition's lock, then the list. No log is closed while the list is locked.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,17 +22,19 @@ pub(in crate::broker) const WRITER_DESCRIPTORS: usize = 1;
 /// Descriptors of a log that was read from: a segment and its two indexes.
 pub(in crate::broker) const READER_DESCRIPTORS: usize = 3;
 
-/// Set aside for listeners, lock files, the metadata log and files that are open only briefly.
+/// Descriptors reserved for listeners, lock files, the metadata log and briefly opened files.
 const RESERVED_DESCRIPTORS: usize = 48;
-/// The budget under the smallest limits.
+/// The minimum budget, for very low limits.
 const BUDGET_MIN: usize = 4;
-/// Longest wait of one append for other logs to be synced and closed; then it proceeds anyway.
+/// The longest time that an append waits for other logs to be synced and closed before it proceeds
+/// anyway.
 const WAIT_MAX: Duration = Duration::from_millis(200);
-/// Attempts at an operation that fails for lack of descriptors, closing logs in between.
+/// Attempts at an operation that fails for lack of descriptors. Idle logs are closed between
+/// attempts.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Partitions that one fetch response may read from files. It keeps those files open until it is
-/// sent; further partitions return no records, as when the response is full.
+/// The maximum number of partitions that one fetch response may read from files, which it keeps
+/// open until it is sent. Further partitions return no records, as if the response were full.
 pub(in crate::broker) static FILES_PER_RESPONSE_MAX: LazyLock<usize> =
     LazyLock::new(|| descriptor_limit().map_or(usize::MAX, |limit| (limit / 4).max(1)));
 
@@ -46,7 +48,7 @@ pub(in crate::broker) trait DescriptorHolder: Send + Sync {
 #[derive(Debug)]
 pub(in crate::broker) struct OpenLogs {
     budget: usize,
-    /// Sum over `list`; changed under its lock.
+    /// The total of descriptors in `list`; modified under its lock.
     held: AtomicUsize,
     list: Mutex<List>,
     released: Condvar,
@@ -63,7 +65,7 @@ struct List {
 pub(in crate::broker) struct ListKey(AtomicU64);
 
 impl OpenLogs {
-    /// Logs get half of what is not reserved; connections may take the other half.
+    /// Logs get half of the unreserved descriptors, and connections may use the other half.
     pub(in crate::broker) fn new(descriptor_limit: Option<usize>) -> Self {
         let available = descriptor_limit.unwrap_or(usize::MAX).saturating_sub(RESERVED_DESCRIPTORS);
         Self {
@@ -74,7 +76,7 @@ impl OpenLogs {
         }
     }
 
-    /// Records that a log holds at least so many descriptors.
+    /// Records that a log holds at least `descriptors` descriptors.
     pub(in crate::broker) fn add(
         &self,
         key: &ListKey,
@@ -101,14 +103,15 @@ impl OpenLogs {
         }
     }
 
-    /// Closes the oldest logs if the budget is used up. Waits for no sync.
+    /// Closes the oldest logs if the budget is exhausted. Does not wait for syncs.
     pub(in crate::broker) fn trim(&self) {
         if self.is_full() {
             self.close_down_to(self.budget / 4 * 3);
         }
     }
 
-    /// As [`Self::trim`], then waits briefly for the logs that had to be synced first. Blocks.
+    /// Like [`Self::trim`], but then waits briefly for the logs that had to be synced first.
+    /// Blocks.
     pub(in crate::broker) fn wait_for_budget(&self) {
         self.trim();
         if self.is_full() {
@@ -121,7 +124,7 @@ impl OpenLogs {
         self.close_down_to(0);
     }
 
-    /// Runs `operation`, and again after closing idle logs if it found no descriptor. Blocks.
+    /// Runs `operation`, closing idle logs and retrying if it runs out of descriptors. Blocks.
     pub(in crate::broker) fn retry<T>(
         &self,
         mut operation: impl FnMut() -> io::Result<T>,

@@ -1,8 +1,8 @@
-//! Checkpoint entries of one log directory that belong to no current log.
+//! The checkpoint entries of one log directory that belong to no current log.
 //!
 //! Kafka's checkpoints are keyed by topic name, so the entries of a deleted topic would apply to a
-//! later topic of the same name. They are hidden in memory at once, and removed from disk before
-//! that successor gets a directory (see `checkpoints`).
+//! later topic of the same name. They are hidden in memory immediately, and removed from disk
+//! before the new topic gets a directory (see `registry::checkpoints`).
 
 use std::collections::HashSet;
 
@@ -23,7 +23,8 @@ struct State {
 }
 
 impl StaleEntries {
-    /// Marks the entries of a partition as stale. True if no others were waiting for removal.
+    /// Marks the entries of a partition as stale. Returns true if no other entries were awaiting
+    /// removal.
     pub(in crate::broker) fn add(&self, partition: &TopicPartition) -> bool {
         let on_disk = &mut self.0.lock().on_disk;
         on_disk.insert(partition.clone()) && on_disk.len() == 1
@@ -46,7 +47,8 @@ impl StaleEntries {
         self.0.lock().on_disk.iter().cloned().collect()
     }
 
-    /// All four checkpoints were written without these. True if others still wait for removal.
+    /// Records that all four checkpoints were rewritten without `partitions`. Returns true if other
+    /// entries still await removal.
     pub(in crate::broker) fn purged(&self, partitions: &[TopicPartition]) -> bool {
         let on_disk = &mut self.0.lock().on_disk;
         for partition in partitions {

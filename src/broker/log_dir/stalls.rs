@@ -1,20 +1,22 @@
-//! Tells a disk that makes writers wait from a machine that is short of CPU.
+//! Distinguishes a disk that blocks writers from a machine that is short of CPU.
 //!
-//! Both make an append take long, but only the first is a reason to keep appends off the async threads: the detour costs two
-//! thread switches for each request, which is what a busy machine needs least. So the first long append only raises a
-//! suspicion; while it lasts, each request that appends compares how often its thread gave up the CPU by itself. A thread that
-//! was pushed aside did not; one that the disk made wait did. One for each broker, shared by all threads.
+//! Both make appends slow, but only the first is a reason to move appends off the async threads:
+//! that costs two thread switches per request, which would hurt a busy machine most. The first slow
+//! append therefore only starts a period of suspicion. During that period, each produce request
+//! counts its thread's voluntary context switches. A preempted thread has none, while a thread that
+//! blocked on the disk has some. There is one detector per broker, shared by all threads.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A request whose appends took longer is looked at.
+/// Appends of one request that take longer than this count as slow.
 const LONG: Duration = Duration::from_millis(5);
 
-/// How long a suspicion lasts. Longer than directories remember a stall, so that the first request that tries again is watched.
+/// How long a suspicion lasts. It exceeds the time for which a directory counts as stalled, so that
+/// the first request back on an async thread is measured.
 const SUSPICION: Duration = Duration::from_millis(500);
 
-/// Whether there is a suspicion.
+/// Detects appends that blocked on the disk.
 #[derive(Debug, Default)]
 pub struct Stalls {
     suspected_until_ms: AtomicU64,
@@ -46,13 +48,14 @@ impl BlockingProbe {
 }
 
 impl Stalls {
-    /// Appends begin at `now`, on the monotonic clock. `switches` is asked only under suspicion: it is a system call.
+    /// Starts measuring the appends of a request at the monotonic time `now`. `switches` is a
+    /// system call, so it is called only while a stall is suspected.
     pub fn begin(&self, now: Duration, switches: impl FnOnce() -> u64) -> BlockingProbe {
         let suspected = millis(now) < self.suspected_until_ms.load(Ordering::Relaxed);
         BlockingProbe::start(now, suspected.then(switches))
     }
 
-    /// They have ended, on the same thread: true if the disk made them wait.
+    /// Ends the measurement, on the same thread. Returns true if the appends blocked on the disk.
     pub fn end(
         &self,
         probe: &BlockingProbe,
@@ -77,7 +80,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Appends from `began` for `took`, with so many switches before and after.
+    /// Simulates appends with the given start, duration, and context switch counts before and
+    /// after.
     fn appends(stalls: &Stalls, began: Duration, took: Duration, switches: (u64, u64)) -> bool {
         let probe = stalls.begin(began, || switches.0);
         stalls.end(&probe, began + took, || switches.1)
@@ -86,9 +90,12 @@ mod tests {
     #[test]
     fn a_long_append_is_suspicious_and_the_next_one_proves_it() {
         let stalls = Stalls::default();
-        assert!(!appends(&stalls, MS, 6 * MS, (1, 2)), "nothing was counted yet");
+        assert!(!appends(&stalls, MS, 6 * MS, (1, 2)), "context switches are not sampled yet");
         assert!(appends(&stalls, 100 * MS, 6 * MS, (2, 3)));
-        assert!(appends(&stalls, 550 * MS, 6 * MS, (3, 4)), "the second renewed the suspicion");
+        assert!(
+            appends(&stalls, 550 * MS, 6 * MS, (3, 4)),
+            "the second append extended the suspicion"
+        );
     }
 
     #[test]

@@ -13,39 +13,41 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Larger batches are appended on the blocking pool: writing them takes a good part of a millisecond even when all goes well.
+/// Larger batches are appended on the blocking pool, because writing them takes a large part of a
+/// millisecond even in the best case.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// Why a checked batch was not appended.
+/// Why a validated batch was not appended.
 #[derive(Debug, thiserror::Error)]
 pub enum PartitionAppendError {
-    /// The topic was deleted meanwhile.
+    /// The topic was deleted concurrently, or the broker is shutting down.
     #[error("the topic was deleted")]
     Retired,
-    /// The log directory is offline, or the partition's own files cannot be used.
+    /// The log directory is offline, or the partition's own files are unusable.
     #[error("the log directory is offline")]
     Offline,
-    /// The log refused.
+    /// The log rejected the batch.
     #[error(transparent)]
     Log(#[from] AppendError),
 }
 
-/// What an append calls for besides the reply, in rising order.
+/// The sync that an append requires, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SyncNeed {
-    /// Nothing: the mode leaves it to the system, or everything is on disk.
+    /// No sync: the durability mode leaves it to the OS or a timer, or the data is already synced.
     None,
-    /// The sync thread shall take the partition next; no reply waits.
+    /// Sync now, but no response waits for it.
     Background,
-    /// As `Background`, and an acks=all reply waits (`fsync`).
+    /// Sync now, and acks=all responses wait for it (`fsync` durability).
     AcksAll,
-    /// As `Background`, and every reply waits (`flush.messages` reached: Kafka syncs before it answers).
+    /// Sync now, and every response waits for it. Kafka does the same when `flush.messages` is
+    /// reached.
     EveryReply,
 }
 
 impl Partition {
-    /// Appends a checked batch, publishes it and wakes whom it satisfies. Never waits for a sync: the second value says
-    /// whether the caller must.
+    /// Appends a validated batch, publishes it and wakes the delayed fetches that it satisfies.
+    /// Never waits for a sync; the second value says whether the caller must.
     pub fn append(
         self: &Arc<Self>,
         batch: &CheckedBatch<'_>,
@@ -55,7 +57,9 @@ impl Partition {
         let mut appender = self.appender.lock();
         self.check_open()?;
         if self.sync_is_stalled() {
-            let cause = io::Error::other("its last sync found no descriptor or disk space");
+            let cause = io::Error::other(
+                "the pending sync is failing: disk full or out of file descriptors",
+            );
             return Err(AppendError::NoRoom(cause).into());
         }
         let epoch = self.leader_epoch();
@@ -86,13 +90,15 @@ impl Partition {
             self.need_after_append(durability, &appended, unsynced_bytes, first_unsynced);
         if rolled {
             self.emit(PartitionEvent::Rolled);
-            // As in Kafka. Until then the sealed segment keeps its files open, and a recovery would scan it.
+            // Sync after a roll, as Kafka does. Until then the sealed segment keeps its files open,
+            // and recovery would have to scan it.
             need = need.max(SyncNeed::Background);
         }
         Ok((appended, need))
     }
 
-    /// Appends a batch that this broker has just built, with the type of time that the topic has. Never waits for a sync.
+    /// Appends a batch that the broker has built, applying the topic's timestamp type. Never waits
+    /// for a sync.
     pub fn append_own(
         self: &Arc<Self>,
         bytes: Vec<u8>,
@@ -107,8 +113,8 @@ impl Partition {
         }
     }
 
-    /// Ends a producer's transaction here: appends the control batch (Kafka's `Partition.appendRecordsToLeader` of
-    /// `WriteTxnMarkers`). Never waits for a sync.
+    /// Ends a producer's transaction in this partition by appending a transaction marker (Kafka's
+    /// `Partition.appendRecordsToLeader` for `WriteTxnMarkers`). Never waits for a sync.
     pub fn end_transaction(
         self: &Arc<Self>,
         marker: &Marker,
@@ -118,9 +124,10 @@ impl Partition {
         self.append_own(bytes, Origin::Marker(marker.version), now)
     }
 
-    /// A producer wants to write here in a transaction, beginning with this sequence number: what its first batch must show
-    /// once the coordinator has agreed; `None` if its transaction is open here, and if nothing is appended at all, which the
-    /// append tells.
+    /// Starts transaction verification (KIP-890) for a producer whose next batch has this sequence
+    /// number. Returns the guard that the batch must carry once the coordinator has confirmed.
+    /// Returns `None` if the transaction is already open here, or if the partition accepts no
+    /// appends, which the append then reports.
     pub fn begin_join(
         &self,
         producer: ProducerIdAndEpoch,
@@ -134,24 +141,26 @@ impl Partition {
         self.appender.lock().log.begin_join(producer, sequence, version, now)
     }
 
-    /// The coordinator does not let the producer in that was given this guard.
+    /// Cancels the verification identified by `guard`, after the coordinator has rejected the
+    /// producer.
     pub fn give_up_join(&self, producer: ProducerId, guard: JoinGuard) {
         self.appender.lock().log.give_up_join(producer, guard);
     }
 
-    /// True if an append of so many bytes is over in microseconds, and may happen on an async thread: the epoch is prepared, the
-    /// bytes are few, the disk was not seen to stall just now.
+    /// Returns true if an append of this size takes only microseconds and may run on an async
+    /// thread: the log is prepared, the batch is small, and the disk has not stalled recently.
     pub fn takes_inline(&self, bytes: usize, now: Duration) -> bool {
         self.is_prepared() && bytes <= INLINE_BYTES_MAX && !self.directory().is_stalled(now)
     }
 
-    /// True if an append may happen on an async thread: what must be synced before the first one of the epoch has been.
+    /// Returns true if the files that must be synced before the first append of the leader epoch
+    /// have been synced.
     pub fn is_prepared(&self) -> bool {
         self.prepared_epoch.load(Ordering::Acquire) == self.leader_epoch.load(Ordering::Acquire)
     }
 
-    /// Has on disk what must be there before an append, which does the same where nobody has before. Blocks; what fails is told
-    /// by the append.
+    /// Syncs what must be durable before the first append of the leader epoch. This is an
+    /// optimization: an append does the same if necessary, and reports any error. Blocks.
     pub fn prepare(&self) {
         let mut appender = self.appender.lock();
         let epoch = self.leader_epoch();
@@ -160,12 +169,14 @@ impl Partition {
         }
     }
 
-    /// Appends go by way of the blocking pool until the next one has been made: the appender is about to be locked for longer.
+    /// Sends appends to the blocking pool until the next one completes. Called before the
+    /// partition's lock is held for a long time.
     pub fn unprepare(&self) {
         self.prepared_epoch.store(i32::MIN, Ordering::Release);
     }
 
-    /// A duplicate is answered as the original was, so its answer waits for the original's sync.
+    /// A duplicate gets the same response as the original batch, so it waits for the original's
+    /// sync.
     fn need_for_duplicate(&self, durability: Durability, appended: &Appended) -> SyncNeed {
         let durable = self.synced_end() >= appended.end_offset;
         if durability == Durability::Fsync && !durable { SyncNeed::AcksAll } else { SyncNeed::None }

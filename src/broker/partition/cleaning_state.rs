@@ -1,4 +1,4 @@
-//! What a partition knows of its cleaning.
+//! The log cleaner's state for one partition.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -6,24 +6,24 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::{Offset, Timestamp};
 
-/// One partition's part; a few words.
+/// Tracks the cleaner's progress and pending checks for one log.
 #[derive(Debug)]
 pub struct CleaningState {
-    /// Held by whoever cleans the log or takes segments out of it, so that these do not happen together.
+    /// Held while the log is cleaned or its segments are deleted, so that the two never overlap.
     busy: Mutex<()>,
-    /// First dirty offset, −1 if it was never cleaned.
+    /// The first dirty offset, or -1 if the log has never been cleaned.
     cleaned_to: AtomicI64,
-    /// A look is planned or listed; what happens before it need not plan another.
+    /// A check is scheduled or queued, so further changes need not schedule another.
     planned: AtomicBool,
-    /// The end of a transaction, or the next sync, calls for a look.
+    /// The cleaner needs another check when the last stable offset or the synced offset advances.
     waits_for_settled: AtomicBool,
-    /// A look at this time is planned.
+    /// The wall-clock time of the next timed check.
     next_look: AtomicI64,
     uncleanable: AtomicBool,
 }
 
 impl CleaningState {
-    /// Of a log that was cleaned up to `cleaned_to`.
+    /// `cleaned_to` is the log's entry in the cleaner checkpoint.
     pub fn new(cleaned_to: Option<Offset>) -> Self {
         Self {
             busy: Mutex::new(()),
@@ -35,17 +35,18 @@ impl CleaningState {
         }
     }
 
-    /// Waits for whoever cleans the log now. Blocks; taken before the appender's lock.
+    /// Waits until the log is not being cleaned. Take this lock before the partition's lock.
+    /// Blocks.
     pub fn lock(&self) -> MutexGuard<'_, ()> {
         self.busy.lock()
     }
 
-    /// `None` if the log is being cleaned.
+    /// Returns `None` if the log is being cleaned.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, ()>> {
         self.busy.try_lock()
     }
 
-    /// First dirty offset, as in `cleaner-offset-checkpoint`.
+    /// Returns the first dirty offset, as stored in `cleaner-offset-checkpoint`.
     pub fn cleaned_to(&self) -> Option<Offset> {
         let offset = Offset::new(self.cleaned_to.load(Ordering::Acquire));
         (offset >= Offset::ZERO).then_some(offset)
@@ -55,19 +56,19 @@ impl CleaningState {
         self.cleaned_to.store(offset.get(), Ordering::Release);
     }
 
-    /// True if a look must be planned now.
+    /// Marks a check as pending. Returns true if the caller must schedule it.
     pub fn plan(&self) -> bool {
         !self.planned.swap(true, Ordering::AcqRel)
     }
 
-    /// A look begins: what happens from now on calls for another.
+    /// Marks the start of a check. Later changes require another one.
     pub(in crate::broker) fn begin_look(&self) {
         self.planned.store(false, Ordering::Release);
     }
 
-    /// True once after [`CleaningState::wait_for_settled`].
+    /// Returns true once after each call of [`CleaningState::recheck_on_advance`].
     pub fn take_waits_for_settled(&self) -> bool {
-        // The load first: every append comes here.
+        // Load first: every append reaches this, and the flag is rarely set.
         self.waits_for_settled.load(Ordering::Relaxed)
             && self.waits_for_settled.swap(false, Ordering::AcqRel)
     }
@@ -76,7 +77,8 @@ impl CleaningState {
         self.waits_for_settled.store(true, Ordering::Release);
     }
 
-    /// True if no look is planned between `now` and `at`, so that one must be.
+    /// Returns true if the caller must schedule a check for `at`, because none is scheduled between
+    /// `now` and then.
     pub(in crate::broker) fn plan_at(&self, at: Timestamp, now: Timestamp) -> bool {
         let planned = self.next_look.load(Ordering::Acquire);
         let is_earlier = planned < now.get() || at.get() < planned;
@@ -86,12 +88,12 @@ impl CleaningState {
         is_earlier
     }
 
-    /// True if its cleaning failed in this life.
+    /// Returns true if cleaning this log has failed since startup.
     pub fn is_uncleanable(&self) -> bool {
         self.uncleanable.load(Ordering::Acquire)
     }
 
-    /// True the first time.
+    /// Returns true on the first call.
     pub(in crate::broker) fn mark_uncleanable(&self) -> bool {
         !self.uncleanable.swap(true, Ordering::AcqRel)
     }

@@ -1,8 +1,9 @@
-//! Long poll without polling: one wait for each parked fetch, listed with every partition that it reads.
+//! A delayed fetch: a long poll that waits for `fetch.min.bytes` (Kafka's `DelayedFetch`).
 //!
-//! A partition tells each interested wait how many bytes have become visible; the wait counts them against what the fetch
-//! lacks and wakes it once. The fetch registers first, looks again, then waits, so nothing is missed in between. Interests
-//! leave the lists when they have fired or when the fetch is dropped.
+//! It is registered in the purgatory of every partition that it reads. It counts down the missing
+//! bytes as they become visible, and wakes its task once. The fetch registers, checks its
+//! partitions again and only then waits, so it cannot miss an append. The wait itself is in
+//! `data::fetch`.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -11,21 +12,21 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-/// A parked fetch.
+/// A fetch that waits for more data.
 #[derive(Debug)]
 pub struct FetchWait {
-    /// Bytes that the fetch still lacks; 0 once it has been woken.
+    /// The bytes that the fetch still needs; 0 once it has been woken.
     missing: AtomicUsize,
     waker: Mutex<Option<Waker>>,
 }
 
 impl FetchWait {
-    /// A fetch that lacks `bytes` (at least one: a fetch that lacks nothing does not wait).
+    /// Creates a fetch that waits for `bytes`, and for at least one byte.
     pub fn new(bytes: usize) -> Arc<Self> {
         Arc::new(Self { missing: AtomicUsize::new(bytes.max(1)), waker: Mutex::new(None) })
     }
 
-    /// `bytes` more can be read.
+    /// Records that `bytes` more are readable.
     pub fn add(&self, bytes: usize) {
         let subtract = |missing: usize| (missing > 0).then(|| missing.saturating_sub(bytes));
         let before = self.missing.fetch_update(Ordering::AcqRel, Ordering::Acquire, subtract);
@@ -36,12 +37,11 @@ impl FetchWait {
         }
     }
 
-    /// True once enough bytes are there.
     pub fn is_satisfied(&self) -> bool {
         self.missing.load(Ordering::Acquire) == 0
     }
 
-    /// Completes once enough bytes are there. Cancel safe; one waiting task at a time.
+    /// Completes once enough bytes are readable. Cancel safe; only one task may wait at a time.
     pub async fn satisfied(&self) {
         poll_fn(|context| {
             if self.is_satisfied() {

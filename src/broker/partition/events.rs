@@ -1,8 +1,8 @@
 //! The events that a partition reports to its listener.
 //!
 //! A partition does not know the sync threads, the scheduler or the cleaner. It reports what has
-//! happened, and the listener decides which work follows. Events are plain values that are delivered
-//! synchronously, so emitting one allocates nothing and takes no lock.
+//! happened, and the listener decides which work follows. Events are plain values that are
+//! delivered synchronously, so emitting one allocates nothing and takes no lock.
 
 use std::fmt::Debug;
 
@@ -35,7 +35,7 @@ pub(in crate::broker) enum PartitionEvent {
 
 /// Receives the events of all partitions.
 pub(in crate::broker) trait PartitionListener: Debug + Send + Sync {
-    /// May be called on an async thread with the partition's lock held, so it must neither block nor
-    /// take that lock.
+    /// May be called on an async thread with the partition's lock held, so it must neither block
+    /// nor take that lock.
     fn on_event(&self, partition: &Partition, event: PartitionEvent);
 }

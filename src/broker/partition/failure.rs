@@ -1,4 +1,5 @@
-//! A partition that takes no more records: its topic is gone, its directory is offline, or its own files cannot be used.
+//! How a partition stops accepting appends: its topic is deleted, its log directory goes offline,
+//! or its own files become unusable.
 
 use std::error::Error;
 use std::io;
@@ -11,15 +12,15 @@ use crate::env::{is_of_a_name, is_out_of_descriptors};
 use crate::log::{AppendError, is_corrupt_batch};
 
 impl Partition {
-    /// Ends every wait: the directory is offline, or the partition is gone.
+    /// Releases all sync waiters and delayed fetches, because the partition is offline or gone.
     pub fn abandon(&self) {
         self.settle_waits(|_| true);
         self.fetch_interests().wake_all();
     }
 
-    /// The topic was deleted or the broker stops: refuses further appends and ends every wait.
+    /// Rejects further appends and releases all waiters. Called on topic deletion and on shutdown.
     pub fn retire(&self) {
-        // Under the lock: an append that was let in has finished.
+        // Taking the lock ensures that any append in progress has finished.
         let appender = self.appender.lock();
         self.retired.store(true, Ordering::Release);
         drop(appender);
@@ -27,18 +28,18 @@ impl Partition {
         self.abandon();
     }
 
-    /// Records why a read has failed.
+    /// Records why a read failed.
     pub(in crate::broker) fn note_failed_read(&self, error: &io::Error) {
         let is_corruption = is_corrupt_batch(error);
         self.read_corruption.store(is_corruption, Ordering::Release);
-        // The log has reported a corrupt batch, once rather than at each retry of a consumer.
+        // The log reports a corrupt batch itself, once rather than at every retry of a consumer.
         if !is_corruption {
-            tracing::error!(partition = %self.name(), %error, "reading a log failed");
+            tracing::error!(partition = %self.name(), %error, "failed to read the log; responding with KAFKA_STORAGE_ERROR");
         }
     }
 
-    /// True if the last failed read met a corrupt batch. `FetchError::Storage` stands for that too,
-    /// since the released enum cannot get a variant.
+    /// Returns true if the last failed read hit a corrupt batch. `FetchError::Storage` covers this
+    /// case too, because the released enum cannot gain a variant.
     pub(crate) fn read_failed_on_corruption(&self) -> bool {
         self.read_corruption.load(Ordering::Acquire) && !self.is_offline()
     }
@@ -72,11 +73,12 @@ impl Partition {
         error.into()
     }
 
-    /// Something went wrong with its files (`what` says at what): if their names alone are to blame it takes no more appends, else its
-    /// directory goes offline. The topic may have been deleted, which moves files under whoever was still at work on them.
+    /// Handles an I/O error during the operation `what`. A path error takes only this partition
+    /// offline; any other error takes the whole log directory offline. Errors after topic deletion
+    /// are ignored, because deletion renames files that may still be in use.
     pub fn fail(&self, what: &str, source: &io::Error) {
         if is_out_of_descriptors(source) {
-            // Nothing was opened, so nothing was lost; the caller's operation is retried.
+            // No file was opened, so no data was lost. The caller's operation is retried.
             return self.free_descriptors_after(source);
         }
         if !is_of_a_name(source) {
@@ -85,10 +87,11 @@ impl Partition {
         if self.is_retired() || self.broken.swap(true, Ordering::AcqRel) {
             return;
         }
-        tracing::error!(partition = %self.name(), %source, "{what} failed: the partition takes no more records until the next start");
+        tracing::error!(partition = %self.name(), %source, "{what} failed; rejecting appends to the partition until the broker restarts");
         let mut appender = self.appender.lock();
         appender.log.end(source);
-        // Under the lock that a deletion takes before it clears the report.
+        // Topic deletion takes this lock before it clears the health report, so no stale report
+        // remains.
         if !self.is_retired() {
             let reason = format!("{what} failed: {source}; appends are refused until a restart");
             self.directory().health().set_offline(self.name(), reason);
@@ -97,8 +100,8 @@ impl Partition {
         self.abandon();
     }
 
-    /// Its files cannot be used (`what` says for what): takes the directory offline, unless the topic was deleted, which moves
-    /// them under whoever was still at work on them.
+    /// Takes the log directory offline because the operation `what` failed. Does nothing if the
+    /// topic was deleted, because deletion renames files that may still be in use.
     pub fn fail_directory(&self, what: &str, source: &dyn Error) {
         if self.is_retired() {
             return;

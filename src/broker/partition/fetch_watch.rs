@@ -1,9 +1,9 @@
-//! How a fetch session learns which of its idle partitions have changed, without looking at them.
+//! Notifies a fetch session when one of its idle partitions changes, so that it need not poll them.
 //!
-//! An idle partition of a session holds a [`Watch`]. The partition reports its first change to the
-//! session's [`Changes`], and the bytes of every append to the fetch that waits in the session.
+//! Each idle partition of a session holds a [`Watch`]. The partition reports its first change to
+//! the session's [`SessionChanges`], and the size of every append to the session's delayed fetch.
 //!
-//! Lock order: a partition's interests, its watchers, a session's changes.
+//! Lock order: a partition's purgatory, its watchers, a session's changes.
 
 use std::sync::Arc;
 
@@ -11,24 +11,25 @@ use parking_lot::Mutex;
 
 use super::delayed_fetch::FetchWait;
 
-/// The changes that one session has not yet taken note of.
+/// The partition changes that one session has not yet processed.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Changes(Mutex<Pending>);
 
 #[derive(Debug, Default)]
 struct Pending {
-    /// Where the changed partitions are in the session.
+    /// The positions of the changed partitions in the session.
     places: Vec<u32>,
     wait: Option<Arc<FetchWait>>,
 }
 
 impl Changes {
-    /// The places reported since the last call.
+    /// Takes the positions reported since the last call.
     pub(in crate::broker) fn take(&self) -> Vec<u32> {
         std::mem::take(&mut self.0.lock().places)
     }
 
-    /// Counts further bytes towards `wait`, which is woken at once if there are changes already.
+    /// Credits further bytes to a delayed fetch, and wakes it immediately if changes are already
+    /// pending.
     pub(in crate::broker) fn wake_on_change(&self, wait: &Arc<FetchWait>) {
         let mut pending = self.0.lock();
         if !pending.places.is_empty() {
@@ -37,7 +38,7 @@ impl Changes {
         pending.wait = Some(Arc::clone(wait));
     }
 
-    /// Wakes the fetch that waits in the session, if there is one.
+    /// Wakes the session's delayed fetch, if there is one.
     pub(in crate::broker) fn wake(&self) {
         if let Some(wait) = self.0.lock().wait.take() {
             wait.add(usize::MAX);
@@ -45,14 +46,15 @@ impl Changes {
     }
 }
 
-/// One partition of one session.
+/// Identifies one partition of one session.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct Watcher {
     pub(in crate::broker) changes: Arc<Changes>,
     pub(in crate::broker) place: u32,
 }
 
-/// The sessions that watch one partition, each with whether it has been told of a change.
+/// The sessions that watch one partition, each with a flag that is set once a change has been
+/// reported to it.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Watchers(Mutex<Vec<(Watcher, bool)>>);
 
@@ -62,7 +64,7 @@ impl Watchers {
         Watch { watchers: Arc::clone(self), watcher }
     }
 
-    /// The partition has changed, and `bytes` more can be read.
+    /// Reports that the partition has changed and that `bytes` more are readable.
     pub(in crate::broker) fn report(&self, bytes: usize) {
         for (watcher, is_reported) in self.0.lock().iter_mut() {
             let mut pending = watcher.changes.0.lock();
@@ -76,7 +78,8 @@ impl Watchers {
     }
 }
 
-/// Keeps a watcher listed until it is dropped. It does not keep the partition or its files alive.
+/// Keeps a watcher registered until it is dropped. It does not keep the partition or its files
+/// alive.
 #[derive(Debug)]
 pub(in crate::broker) struct Watch {
     watchers: Arc<Watchers>,

@@ -1,5 +1,5 @@
-//! An idle log holds neither descriptors nor the memory of its newest bytes. Housekeeping releases
-//! them after a while, `open_logs` at once when descriptors are scarce.
+//! Releases the file descriptors and tail cache of an idle log. Housekeeping does this after a
+//! delay, and `open_logs` does it immediately when descriptors are scarce.
 
 use std::io;
 use std::sync::Arc;
@@ -13,25 +13,27 @@ use crate::broker::log_dir::open_logs::{DescriptorHolder, READER_DESCRIPTORS};
 use crate::env::is_out_of_descriptors;
 
 impl Partition {
-    /// A reader has been at the files: what it has opened is closed at the next look.
+    /// Records that a read may have opened files. The next idle check closes them.
     pub fn files_were_read(&self) {
         self.was_read.store(true, Ordering::Release);
         self.directory().mark_awake();
         self.count_read_descriptors();
     }
 
-    /// Counts the files that a read may have opened, and closes other logs if need be.
+    /// Accounts for the files that a read may have opened, and closes other logs if necessary.
     pub(in crate::broker) fn count_read_descriptors(&self) {
         self.hold_descriptors(READER_DESCRIPTORS);
         self.directory().open_logs().trim();
     }
 
-    /// Before an append that may open files: waits briefly if descriptors are scarce. Blocks.
+    /// Waits briefly if file descriptors are scarce. Called before an append that may open files.
+    /// Blocks.
     pub(in crate::broker) fn wait_for_descriptors(&self) {
         self.directory().open_logs().wait_for_budget();
     }
 
-    /// Has idle logs closed in the background if `error` says that no descriptor is left.
+    /// Requests that idle logs be closed if `error` means that the process is out of file
+    /// descriptors.
     pub(in crate::broker) fn free_descriptors_after(&self, error: &io::Error) {
         if is_out_of_descriptors(error) {
             self.emit(PartitionEvent::OutOfDescriptors);
@@ -48,8 +50,8 @@ impl Partition {
         self.emit(PartitionEvent::Idle);
     }
 
-    /// Gives back what an idle log holds: the memory of its newest bytes, its descriptors. True if it rests now; else something
-    /// was appended since the last call, or is not synced yet. Costs a few system calls.
+    /// Releases the tail cache and file descriptors if the log is idle, at the cost of a few system
+    /// calls. Returns false if the log was appended to since the last call or has unsynced data.
     pub fn rest_if_idle(&self) -> bool {
         if self.was_read.swap(false, Ordering::AcqRel) {
             self.view.load_full().close_files();
@@ -62,8 +64,8 @@ impl Partition {
         appender.take_idle() && self.close_files(&mut appender)
     }
 
-    /// Fails the partition if its active segment was removed or truncated. Under the lock, so that
-    /// no move changes the path meanwhile.
+    /// Fails the partition if its active segment was removed or truncated. The lock is held so that
+    /// a move cannot change the path during the check.
     fn verify_active_segment<'a>(
         &self,
         appender: MutexGuard<'a, Appender>,
@@ -79,7 +81,7 @@ impl Partition {
     fn close_files(&self, appender: &mut Appender) -> bool {
         appender.rests = appender.log.rest();
         self.publish(appender);
-        // The next append opens files again: not on an async thread.
+        // The next append reopens files, which must not happen on an async thread.
         self.unprepare();
         if appender.rests {
             self.release_descriptors();
@@ -107,12 +109,12 @@ impl DescriptorHolder for Partition {
 }
 
 impl Appender {
-    /// True if nothing was appended since the log was put to rest.
+    /// Returns true if the log has had no append since it was opened or last released its files.
     pub fn rests(&self) -> bool {
         self.rests
     }
 
-    /// True if nothing was appended since the last call.
+    /// Returns true if nothing was appended since the last call.
     fn take_idle(&mut self) -> bool {
         std::mem::replace(&mut self.seen_bytes, self.appended_bytes) == self.appended_bytes
     }

@@ -1,17 +1,21 @@
-//! One open partition: its log behind a plain mutex, the view that readers take, the ends that consumers may see, and who
-//! waits for either.
+//! An open partition: its log, the offsets that consumers see, and the requests that wait on them.
 //!
-//! # State and threads
-//! - `appender`: the log. Locked for one append (microseconds: a write to the page cache), for taking and settling sync work, for
-//!   retention. Never across an await, never while a file is synced. A thread hop would cost far more than the lock.
-//! - `view`, `high_watermark`, `last_stable_offset`, `synced_end`: published, read without the lock. The high watermark is
-//!   stored after the view that covers it, the last stable offset after the high watermark: whoever wants several loads them
-//!   in the opposite order.
-//! - waiting replies and fetches: small lists under locks of their own. Whoever waits registers, looks again, then waits.
+//! - `append`: appends, transaction verification and transaction markers.
+//! - `offsets`: the high watermark, the last stable offset and the synced offset.
+//! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
+//! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
+//! - `events`: what a partition reports to its listener.
+//! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
+//! - `topic`: the partition slots and config of one topic.
 //!
-//! The high watermark follows the synced end where the topic's durability is `fsync`, the log end otherwise. It never
-//! goes back, and nor does the last stable offset: a transaction begins at or above the high watermark, and holds it back until
-//! its marker is below.
+//! # Locking
+//! - `appender`, the partition's lock, guards the log. It is held for one append (a write to the
+//!   page cache, which takes microseconds), to take or complete sync work, and for retention. It is
+//!   never held across an await or by a sync thread during an fsync. Switching threads would cost
+//!   far more than this lock.
+//! - The log view and the offsets are published, and read without the lock.
+//! - Sync waiters and delayed fetches are in short lists with their own locks. A waiter registers,
+//!   checks its condition again, and only then waits.
 
 mod append;
 mod cleaning_state;
@@ -48,60 +52,62 @@ use crate::broker::log_dir::open_logs::ListKey;
 use crate::log::{Log, LogView};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
-/// One open partition.
+/// A partition whose log is open.
 #[derive(Debug)]
 pub struct Partition {
     this: Weak<Partition>,
     topic: Arc<TopicPartitions>,
     slot: Arc<Slot>,
-    /// Another one once it has moved, which happens under the appender's lock.
+    /// Replaced, under the partition's lock, when the partition moves.
     directory: ArcSwap<DataDirectory>,
     leader_epoch: AtomicI32,
-    /// Epoch that the log is prepared for: an append in it writes nothing but the page cache. Below every epoch at first.
+    /// The leader epoch for which the log is prepared, so that an append only writes to the page
+    /// cache. Initially below every epoch.
     prepared_epoch: AtomicI32,
     appender: Mutex<Appender>,
     view: ArcSwap<LogView>,
     high_watermark: AtomicI64,
     synced_end: AtomicI64,
-    /// Bytes appended in this life up to the high watermark; the difference of two is what fetches have gained.
+    /// Bytes below the high watermark that were appended since the log was opened. Each increase is
+    /// credited to the delayed fetches.
     visible_bytes: AtomicU64,
     last_stable_offset: AtomicI64,
     sync_lane: SyncLane,
-    /// Listed in the directory's sync queue; one partition is there once.
+    /// Set while the partition is in its directory's sync queue, so that it is queued only once.
     queued: AtomicBool,
-    /// How often the current sync was deferred for lack of descriptors or disk space.
+    /// How often the current sync has been deferred for lack of file descriptors or disk space.
     sync_retries: AtomicU32,
     open_logs_key: ListKey,
     retired: AtomicBool,
-    /// Its files cannot be written to, though others on that disk can.
+    /// The partition's files are unwritable, although its log directory is still online.
     broken: AtomicBool,
-    /// A reader may have opened files since the last look of housekeeping.
+    /// A read may have opened files since the last idle check.
     was_read: AtomicBool,
-    /// The last read that failed met a corrupt batch.
+    /// The last failed read hit a corrupt batch.
     read_corruption: AtomicBool,
     cleaning: CleaningState,
     sync_waits: Mutex<Vec<(Offset, Arc<SyncWait>)>>,
 }
 
-/// What the mutex guards.
+/// The state guarded by the partition's lock.
 #[derive(Debug)]
 pub struct Appender {
-    /// The log.
     pub log: Log,
-    /// Bytes appended in this life.
+    /// Bytes appended since the log was opened.
     appended_bytes: u64,
-    /// Value of `appended_bytes` at the last sync work that was taken.
+    /// The value of `appended_bytes` when sync work was last taken.
     sync_taken_bytes: u64,
-    /// Value of `appended_bytes` at the last look of housekeeping.
+    /// The value of `appended_bytes` at the last idle check.
     seen_bytes: u64,
-    /// Nothing was appended since the log was put to rest.
+    /// The log has had no append since it was opened or last released its files.
     rests: bool,
     /// Retention has more to delete after the next sync.
     retention_waits: bool,
 }
 
 impl Partition {
-    /// Takes over a log that was just opened and holds nothing unsynced; `cleaned_to` is the cleaner's checkpoint.
+    /// Wraps a log that was just opened and is fully synced. `cleaned_to` is its entry in the
+    /// cleaner checkpoint.
     pub fn new(
         topic: Arc<TopicPartitions>,
         slot: Arc<Slot>,
@@ -148,32 +154,30 @@ impl Partition {
         })
     }
 
-    /// Its topic.
     pub fn topic(&self) -> &Arc<TopicPartitions> {
         &self.topic
     }
 
-    /// Its number.
     pub fn index(&self) -> PartitionIndex {
         self.slot.index
     }
 
-    /// Name and number.
     pub fn name(&self) -> TopicPartition {
         TopicPartition { topic: self.topic.name.clone(), partition: self.index() }
     }
 
-    /// The log directory that it lives in. The guard is for short use, not for keeping.
+    /// Returns the log directory that stores the partition. Hold the guard only briefly.
     pub fn directory(&self) -> Guard<Arc<DataDirectory>> {
         self.directory.load()
     }
 
-    /// Its place in the topic.
+    /// Returns the partition's slot in its topic.
     pub fn slot(&self) -> &Slot {
         &self.slot
     }
 
-    /// Its log lies in another directory, and all of it is on disk there. Called with the lock held.
+    /// Completes a move: the log is now in `to`, and fully synced there. Requires the partition's
+    /// lock.
     pub fn moved(self: &Arc<Self>, appender: &mut Appender, to: &Arc<DataDirectory>) {
         self.directory().mark_changed();
         self.change_directory(to);
@@ -183,44 +187,45 @@ impl Partition {
         self.raise_synced_end(end, visible, appender.appended_bytes);
     }
 
-    /// Its log belongs to another directory, whatever state it is in there. Called with the lock held.
+    /// Assigns the partition to another log directory, regardless of the state of its log there.
+    /// Requires the partition's lock.
     pub fn change_directory(&self, to: &Arc<DataDirectory>) {
         self.directory.store(Arc::clone(to));
     }
 
-    /// The epoch of its leader, which is this node.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch::new(self.leader_epoch.load(Ordering::Acquire))
     }
 
-    /// The metadata names another epoch.
+    /// Updates the leader epoch, and wakes all delayed fetches if it has changed.
     pub fn set_leader_epoch(&self, epoch: LeaderEpoch) {
         if self.leader_epoch.swap(epoch.get(), Ordering::AcqRel) != epoch.get() {
             self.fetch_interests().wake_all();
         }
     }
 
-    /// True once its topic was deleted or the broker closed it.
+    /// Returns true once the topic has been deleted or the broker has closed the partition.
     pub fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
     }
 
-    /// True if nothing can be written any more: to its directory, or to its own files.
+    /// Returns true if the log directory or the partition's own files are no longer writable.
     pub fn is_offline(&self) -> bool {
         self.broken.load(Ordering::Acquire) || self.directory().is_offline()
     }
 
-    /// Fetches that wait for data of this partition.
+    /// Returns the purgatory of fetches that wait for this partition.
     pub fn fetch_interests(&self) -> &FetchInterests {
         self.slot.fetch_interests()
     }
 
-    /// The log, for retention, DeleteRecords and closing; whoever changes it publishes with [`Partition::publish`].
+    /// Locks the log, for example for retention, DeleteRecords or shutdown. After changing it, call
+    /// [`Partition::publish`].
     pub fn lock(&self) -> MutexGuard<'_, Appender> {
         self.appender.lock()
     }
 
-    /// What the cleaner knows of it.
+    /// Returns the cleaner's state for this partition.
     pub fn cleaning(&self) -> &CleaningState {
         &self.cleaning
     }

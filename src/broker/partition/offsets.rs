@@ -1,9 +1,9 @@
 //! Publishes the high watermark, the last stable offset and the synced offset of a partition.
 //!
-//! The high watermark follows the synced offset if the topic's durability is `fsync`, and the log end
-//! offset otherwise. It never decreases, and neither does the last stable offset: a transaction starts
-//! at or above the high watermark, and holds back the last stable offset until its marker is below the
-//! high watermark.
+//! The high watermark follows the synced offset if the topic's durability is `fsync`, and the log
+//! end offset otherwise. It never decreases, and neither does the last stable offset: a transaction
+//! starts at or above the high watermark, and holds back the last stable offset until its marker is
+//! below the high watermark.
 //!
 //! All offsets are read without the partition's lock. Writers store the log view, then the high
 //! watermark, then the last stable offset; a reader that needs several loads them in reverse order.
@@ -15,19 +15,20 @@ use crate::types::Offset;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// The ends of a partition at one moment.
+/// A consistent snapshot of a partition's offsets (Kafka's `LogOffsetSnapshot`).
 #[derive(Clone, Debug)]
 pub struct Ends {
-    /// The view that they belong to.
+    /// The log view to which the offsets refer.
     pub view: Arc<LogView>,
-    /// Exclusive end of what read_uncommitted consumers see; never above the view's end.
+    /// The exclusive upper bound for read_uncommitted consumers; never above the view's log end
+    /// offset.
     pub high_watermark: Offset,
-    /// Exclusive end of what read_committed consumers see.
+    /// The exclusive upper bound for read_committed consumers.
     pub last_stable_offset: Offset,
 }
 
 impl Ends {
-    /// The end that a consumer of this isolation may read to.
+    /// Returns the exclusive upper bound for a consumer with this isolation level.
     pub fn visible(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,
@@ -36,7 +37,7 @@ impl Ends {
     }
 }
 
-/// How far consumers may see from now on.
+/// The new upper bounds for consumers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Visible {
     high_watermark: Offset,
@@ -44,34 +45,36 @@ pub(super) struct Visible {
 }
 
 impl Partition {
-    /// The newest view and the ends in it. Lock-free.
+    /// Returns the current log view and its offsets. Lock-free.
     pub fn ends(&self) -> Ends {
-        // The order opposite to that of publishing: neither end is beyond what the next one covers.
+        // Load in the reverse order of publication, so that no offset exceeds the one loaded after
+        // it.
         let last_stable_offset = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark();
         let view = self.view.load_full();
         debug_assert!(last_stable_offset <= high_watermark && high_watermark <= view.log_end);
-        // The log start may have been raised since they were loaded, and they with it.
+        // The log start offset may have advanced past the offsets since they were loaded.
         let high_watermark = high_watermark.max(view.log_start);
         Ends { high_watermark, last_stable_offset: last_stable_offset.max(view.log_start), view }
     }
 
-    /// Exclusive end of what read_uncommitted consumers see.
+    /// Returns the exclusive upper bound for read_uncommitted consumers.
     pub fn high_watermark(&self) -> Offset {
         Offset::new(self.high_watermark.load(Ordering::Acquire))
     }
 
-    /// Everything below it is known to be on disk.
+    /// Returns the offset below which all records are known to be on disk.
     pub fn synced_end(&self) -> Offset {
         Offset::new(self.synced_end.load(Ordering::Acquire))
     }
 
-    /// Makes the log's newest view the one that readers take. Called with the lock held.
+    /// Publishes the log's current view to readers. Requires the partition's lock.
     pub fn publish(&self, appender: &Appender) {
         self.view.store(Arc::clone(appender.log.view()));
     }
 
-    /// The log start was raised: shows it, and that the transactions below hold back no further than it.
+    /// Publishes a new log start offset. Transactions that began below it hold the last stable
+    /// offset back no further than that offset.
     pub fn log_start_raised(self: &Arc<Self>, appender: &mut Appender) {
         self.publish(appender);
         let visible = self.visible_at(appender, self.high_watermark());
@@ -87,27 +90,27 @@ impl Partition {
         }
     }
 
-    /// What consumers see once the high watermark has reached `end`. Every offset that is published
-    /// comes from here, so this is where the partition's invariants are asserted.
+    /// Computes the upper bounds for consumers once the high watermark has reached `end`. Every
+    /// published offset comes from here, so this is where the partition's invariants are asserted.
     pub(super) fn visible_at(&self, appender: &mut Appender, end: Offset) -> Visible {
         let stable_before = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark().max(end);
         let unstable = appender.log.first_unstable(high_watermark);
         let last_stable_offset = unstable.map_or(high_watermark, |at| at.min(high_watermark));
         let (view, recovery_point) = (appender.log.view(), appender.log.recovery_point());
-        // `advance` and `raise_synced_end` only raise; the log must not fall behind them either.
+        // The published offsets never decrease, so the log must not fall below them either.
         let visible = [view.log_start.max(stable_before), last_stable_offset, high_watermark];
         assert!(
             visible.is_sorted() && high_watermark <= view.log_end,
-            "{}: log start {}, last stable offset {stable_before} -> {last_stable_offset}, high \
-             watermark {high_watermark} and log end {} are out of order",
+            "{}: log start offset {}, last stable offset {stable_before} -> {last_stable_offset}, high \
+             watermark {high_watermark} and log end offset {} are out of order",
             self.name(),
             view.log_start,
             view.log_end,
         );
         assert!(
             self.synced_end() <= recovery_point && recovery_point <= view.log_end,
-            "{}: synced end {}, recovery point {recovery_point} and log end {} are out of order",
+            "{}: synced offset {}, recovery point {recovery_point} and log end offset {} are out of order",
             self.name(),
             self.synced_end(),
             view.log_end,
@@ -115,7 +118,8 @@ impl Partition {
         Visible { high_watermark, last_stable_offset }
     }
 
-    /// Raises the ends that consumers see and tells waiting fetches what they gained.
+    /// Advances the high watermark and last stable offset, and credits the newly visible bytes to
+    /// the delayed fetches.
     pub(super) fn advance(&self, to: Visible, appended_bytes: u64) {
         let watermark = to.high_watermark.get();
         let watermark_before = self.high_watermark.fetch_max(watermark, Ordering::AcqRel);

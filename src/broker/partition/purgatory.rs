@@ -12,14 +12,14 @@ use super::delayed_fetch::FetchWait;
 use super::fetch_watch::{Watch, Watcher, Watchers};
 use crate::log::Isolation;
 
-/// The waits of one partition.
+/// The delayed fetches and session watchers of one partition.
 #[derive(Debug, Default)]
 pub struct FetchInterests(Mutex<Interests>);
 
 #[derive(Debug, Default)]
 struct Interests {
     waits: Vec<Interest>,
-    /// Sessions in which the partition is idle; allocated for the first.
+    /// The sessions in which the partition is idle; allocated on first use.
     watchers: Option<Arc<Watchers>>,
 }
 
@@ -27,38 +27,40 @@ struct Interests {
 struct Interest {
     wait: Arc<FetchWait>,
     isolation: Isolation,
-    /// Bytes that the fetch may still take from this partition; more do not help it.
+    /// How many more bytes the fetch may return from this partition. Further bytes are not
+    /// credited.
     room: usize,
 }
 
-/// Which readers gain by a move of the partition's ends.
+/// Which consumers can see more after the partition's offsets have advanced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gain {
-    /// Only the high watermark moved: an open transaction holds read_committed consumers back.
+    /// Only the high watermark advanced: an open transaction blocks read_committed consumers.
     Uncommitted,
-    /// The last stable offset moved with it.
+    /// The last stable offset advanced together with the high watermark.
     All,
-    /// The last stable offset moved over what only the others could read so far: how many bytes that are nobody has counted.
+    /// The last stable offset advanced over records that read_uncommitted consumers could already
+    /// see. Their size is unknown.
     Released,
 }
 
 impl FetchInterests {
-    /// Lists a wait that may take `room` bytes of this partition.
+    /// Registers a delayed fetch that may return up to `bytes_left` bytes from this partition.
     pub fn register(&self, wait: &Arc<FetchWait>, isolation: Isolation, room: usize) {
         self.0.lock().waits.push(Interest { wait: Arc::clone(wait), isolation, room });
     }
 
-    /// Reports the partition's changes to a session until the result is dropped.
+    /// Reports the partition's changes to a session until the returned watch is dropped.
     pub(in crate::broker) fn watch(&self, watcher: Watcher) -> Watch {
         self.0.lock().watchers.get_or_insert_default().add(watcher)
     }
 
-    /// Takes a wait off the list.
+    /// Removes a delayed fetch.
     pub fn deregister(&self, wait: &Arc<FetchWait>) {
         self.0.lock().waits.retain(|interest| !Arc::ptr_eq(&interest.wait, wait));
     }
 
-    /// `bytes` more are visible.
+    /// Credits newly visible bytes to the delayed fetches, and completes those that are satisfied.
     pub fn gained(&self, bytes: usize, gain: Gain) {
         let mut interests = self.0.lock();
         if let Some(watchers) = &interests.watchers {
@@ -67,7 +69,7 @@ impl FetchInterests {
         interests.waits.retain_mut(|interest| {
             let gained = match (gain, interest.isolation) {
                 (Gain::Uncommitted, Isolation::ReadCommitted) => return true,
-                // It looks again, and waits again if that is not enough.
+                // The fetch reads again, and is delayed again if it finds too little.
                 (Gain::Released, Isolation::ReadCommitted) => {
                     interest.wait.add(usize::MAX);
                     return false;
@@ -81,7 +83,7 @@ impl FetchInterests {
         });
     }
 
-    /// Wakes everyone: the partition failed, was deleted or changed its epoch.
+    /// Wakes all fetches, because the partition failed, was deleted or has a new leader epoch.
     pub fn wake_all(&self) {
         let mut interests = self.0.lock();
         if let Some(watchers) = &interests.watchers {
@@ -92,12 +94,11 @@ impl FetchInterests {
         }
     }
 
-    /// Number of waits listed.
+    /// Returns the number of delayed fetches.
     pub fn len(&self) -> usize {
         self.0.lock().waits.len()
     }
 
-    /// True if nobody waits.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -119,7 +120,7 @@ mod tests {
         assert!(!wait.is_satisfied());
         b.gained(60, Gain::All);
         assert!(wait.is_satisfied());
-        assert!(b.is_empty(), "a wait that fired leaves the list");
+        assert!(b.is_empty(), "a completed fetch is removed");
     }
 
     #[test]
@@ -150,7 +151,7 @@ mod tests {
         interests.register(&committed, Isolation::ReadCommitted, 2000);
         interests.register(&uncommitted, UNCOMMITTED, 2000);
         interests.gained(70, Gain::Released);
-        assert!(committed.is_satisfied(), "its records were counted for others long ago");
+        assert!(committed.is_satisfied(), "the size of the released records is unknown");
         assert!(!uncommitted.is_satisfied());
     }
 

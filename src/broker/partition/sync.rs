@@ -1,5 +1,5 @@
-//! A partition's side of a sync: handing out the work, and what follows when it is done or has to
-//! be retried. Called by the sync threads.
+//! The partition's side of a sync: requesting it, waiting for it, handing the work to a sync
+//! thread, and completing or retrying it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,25 +10,25 @@ use crate::env::is_no_room;
 use crate::log::SyncWork;
 use crate::types::{DirectoryId, Offset};
 
-/// Retries of one sync, about half a second, after which producers no longer wait for it and new
-/// appends are refused. The sync itself is retried until it succeeds.
+/// After this many retries of one sync (about half a second), producers stop waiting for it and new
+/// appends are rejected. The sync itself is retried until it succeeds.
 const RETRIES_UNTIL_STALLED: u32 = 50;
 
-/// Whose appends a sync is for. Commits of many groups dirty dozens of files at once; producers must not wait for all of them.
+/// Selects the sync thread of a partition. Offset commits of many groups dirty dozens of files at
+/// once, and producers must not wait for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncLane {
-    /// Topics of clients.
+    /// Ordinary topics.
     Clients,
     /// Internal topics.
     Coordinators,
 }
 
-/// Sync work that the directory's sync thread has taken from a partition.
+/// Sync work that a sync thread has taken from a partition.
 #[derive(Debug)]
 pub struct TakenSync {
-    /// What to sync.
     pub work: SyncWork,
-    /// Whose disk it is for.
+    /// The log directory that held the partition when the work was taken.
     pub directory: Arc<DataDirectory>,
     appended_bytes: u64,
 }
@@ -41,26 +41,29 @@ impl Partition {
         }
     }
 
-    /// Retention has more to delete once everything is synced: it comes back then. Called with the lock held.
+    /// Requests a sync, after which retention runs again to delete more segments. Requires the
+    /// partition's lock.
     pub fn retain_after_sync(self: &Arc<Self>, appender: &mut Appender) {
         appender.retention_waits = true;
         self.queue_sync();
     }
 
-    /// Holds `wait` up until everything below `end` is synced or the directory is offline.
+    /// Keeps `waiter` pending until everything below `end_offset` is synced or the partition fails.
     pub fn hold_until_synced(&self, end: Offset, wait: &Arc<SyncWait>) {
         if self.synced_end() >= end {
             return;
         }
         let mut waits = self.sync_waits.lock();
-        // The sync thread stores the new end, then takes this lock: an end that is not there yet will find the wait.
+        // The sync thread stores the new offset before it takes this lock, so if the offset is
+        // still too low here, the sync thread will find the waiter.
         if self.synced_end() < end && !self.is_offline() && !self.is_retired() {
             wait.add();
             waits.push((end, Arc::clone(wait)));
         }
     }
 
-    /// Holds `wait` up until consumers see everything that was appended so far; the sync it needs is queued.
+    /// Keeps `waiter` pending until everything appended so far is below the high watermark, and
+    /// requests the necessary sync.
     pub fn hold_until_visible(self: &Arc<Self>, wait: &Arc<SyncWait>) {
         let end = self.view.load().log_end;
         if self.high_watermark() < end {
@@ -73,11 +76,11 @@ impl Partition {
         self.sync_lane
     }
 
-    /// Takes what must be synced; `None` if the disk has everything. For the sync thread of the
-    /// directory `of`; a partition that has left it is listed with the other one.
+    /// Takes the pending sync work, or returns `None` if there is none. Called by the sync thread
+    /// of `directory_id`; if the partition has moved, it is queued in its new directory instead.
     pub fn take_sync(self: &Arc<Self>, of: DirectoryId) -> Option<TakenSync> {
-        // Before the lock: an append after this store lists the partition again, one before it is
-        // covered by this work.
+        // Clear the flag before locking: a later append queues the partition again, and an earlier
+        // one is covered by this work.
         self.queued.store(false, Ordering::Release);
         let mut appender = self.appender.lock();
         let directory = self.directory.load_full();
@@ -108,7 +111,8 @@ impl Partition {
         work.map(|work| TakenSync { work, directory, appended_bytes })
     }
 
-    /// Everything of `taken` is on disk: raises the ends, lets replies and fetches go.
+    /// Completes a sync: advances the offsets, and releases the responses and fetches that waited
+    /// for it.
     pub fn synced(self: &Arc<Self>, taken: &TakenSync) {
         let end = taken.work.end;
         let mut appender = self.appender.lock();
@@ -122,11 +126,12 @@ impl Partition {
         self.raise_synced_end(end, visible, taken.appended_bytes);
     }
 
-    /// The files of `taken` are synced, but a directory could not be, for lack of a descriptor or
-    /// of disk space. No page was dropped, so the directories become part of the next sync.
+    /// Handles a sync whose files succeeded but whose directory fsync failed for lack of file
+    /// descriptors or disk space. No pages were dropped, so the directories are added to the next
+    /// sync.
     pub(in crate::broker) fn defer_sync(&self, taken: &TakenSync) {
         let mut appender = self.appender.lock();
-        // A move has synced everything, and those paths are gone.
+        // If the partition has moved, the move synced everything and the old paths are gone.
         if Arc::ptr_eq(&self.directory(), &taken.directory) {
             appender.log.defer_directory_syncs(taken.work.directories.iter().cloned());
         }
@@ -134,13 +139,13 @@ impl Partition {
         self.count_sync_retry();
     }
 
-    /// How often the current sync was deferred; 0 if none has to be retried.
+    /// Returns how often the current sync has been deferred, or 0 if no retry is needed.
     pub(in crate::broker) fn sync_retries(&self) -> u32 {
         let retries = self.sync_retries.load(Ordering::Relaxed);
         if retries == 0 || self.check_open().is_err() { 0 } else { retries }
     }
 
-    /// True while a sync keeps being deferred.
+    /// Returns true while a sync keeps being deferred.
     pub(super) fn sync_is_stalled(&self) -> bool {
         self.sync_retries.load(Ordering::Relaxed) >= RETRIES_UNTIL_STALLED
     }
@@ -160,9 +165,9 @@ impl Partition {
         let retries = self.sync_retries.load(Ordering::Relaxed).saturating_add(1);
         self.sync_retries.store(retries, Ordering::Relaxed);
         if retries == RETRIES_UNTIL_STALLED {
-            tracing::error!(partition = %self.name(), "cannot sync for lack of descriptors or disk space; appends are refused until a retry succeeds");
+            tracing::error!(partition = %self.name(), "cannot sync the log: disk full or out of file descriptors; rejecting appends until a retry succeeds");
         }
-        // A coordinator keeps waiting: after an error it would reload its log, and act on records
+        // A coordinator keeps waiting: after an error it would reload its log and act on records
         // that are not durable.
         if self.sync_is_stalled() && self.sync_lane == SyncLane::Clients {
             self.settle_waits(|_| true);

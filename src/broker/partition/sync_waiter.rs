@@ -1,8 +1,9 @@
-//! One reply that waits until appends to one or several partitions are durable.
+//! A response that waits until appends to one or more partitions are durable (the counterpart of
+//! Kafka's `DelayedProduce`).
 //!
-//! The reply's future owns the wait; each partition it appended to holds a reference until its own end is synced or its
-//! disk has failed. The sync thread settles references and wakes the future once, at the last one. What became of each
-//! partition is read from the partition afterwards, so that the wait carries no results.
+//! The response future owns the waiter. Each partition holds a reference until the appended offset
+//! is synced or the partition fails, and the last release wakes the future. The waiter carries no
+//! results: the future reads the outcome from each partition afterwards.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-/// Counts the partitions that have still to be synced.
+/// Counts the partitions that are not yet synced.
 #[derive(Debug, Default)]
 pub struct SyncWait {
     pending: AtomicUsize,
@@ -19,17 +20,17 @@ pub struct SyncWait {
 }
 
 impl SyncWait {
-    /// A wait that nothing holds up yet.
+    /// Creates a waiter with no pending partitions.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// One more partition holds the reply up. Called before the partition learns of the wait.
+    /// Adds a pending partition. Must be called before the partition stores the waiter.
     pub fn add(&self) {
         self.pending.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// A partition no longer holds the reply up; wakes the reply at the last one.
+    /// Releases one pending partition, and wakes the task if it was the last.
     pub fn settle(&self) {
         if self.pending.fetch_sub(1, Ordering::AcqRel) == 1
             && let Some(waker) = self.waker.lock().take()
@@ -38,19 +39,19 @@ impl SyncWait {
         }
     }
 
-    /// True once nothing holds the reply up.
+    /// Returns true if no partition is pending.
     pub fn is_settled(&self) -> bool {
         self.pending.load(Ordering::Acquire) == 0
     }
 
-    /// Completes once nothing holds the reply up. Cancel safe; one waiting task at a time.
+    /// Completes once no partition is pending. Cancel safe; only one task may wait at a time.
     pub async fn settled(&self) {
         poll_fn(|context| {
             if self.is_settled() {
                 return Poll::Ready(());
             }
             *self.waker.lock() = Some(context.waker().clone());
-            // Settled between the look and the registration: nobody would wake us any more.
+            // Check again: a release between the first check and the registration woke no task.
             if self.is_settled() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;

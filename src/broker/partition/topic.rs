@@ -1,7 +1,8 @@
-//! The partitions of one topic: which are open, where the others lie, and the settings that all of them share.
+//! The partitions of one topic: a slot for each, and the config that they share.
 //!
-//! A partition costs one slot until it is first used; opening its log happens on the blocking pool, under the slot's own lock, so
-//! that two requests do not open it twice. Lookups of open partitions take no lock but a shared one.
+//! Until its first use, a partition costs only its slot. Its log is opened on the blocking pool
+//! under the slot's lock, so concurrent requests cannot open it twice. Looking up an open partition
+//! takes only a read lock.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,9 +23,7 @@ use crate::types::{PartitionIndex, TopicId, TopicName};
 /// The partitions of one topic.
 #[derive(Debug)]
 pub struct TopicPartitions {
-    /// Its id.
     pub id: TopicId,
-    /// Its name.
     pub name: TopicName,
     policy: ArcSwap<TopicPolicy>,
     slots: RwLock<Vec<Arc<Slot>>>,
@@ -32,17 +31,16 @@ pub struct TopicPartitions {
     pub(super) listener: Arc<dyn PartitionListener>,
 }
 
-/// What the topic's settings mean for appends.
+/// A topic's config, and the validation rules derived from it.
 #[derive(Debug)]
 pub struct TopicPolicy {
-    /// The settings in force.
+    /// The effective topic config.
     pub settings: Arc<TopicSettings>,
-    /// What batches must satisfy.
+    /// The rules that produced batches must satisfy.
     pub rules: BatchRules,
 }
 
 impl TopicPolicy {
-    /// From settings of the topic and of the broker.
     pub fn new(settings: TopicSettings, validation: Validation, memory: &Arc<ByteBudget>) -> Self {
         let memory = Some(Arc::clone(memory));
         let rules = BatchRules { validation, memory, ..BatchRules::of(&settings) };
@@ -50,38 +48,38 @@ impl TopicPolicy {
     }
 }
 
-/// Place of one partition.
+/// Holds one partition, whether or not its log is open.
 #[derive(Debug)]
 pub struct Slot {
-    /// Its number.
     pub index: PartitionIndex,
     open: ArcSwapOption<Partition>,
     state: Mutex<SlotState>,
-    /// Outlives the opening: who waits for the first record is woken by it.
+    /// Kept here rather than in the partition, so that the first append wakes fetches that arrived
+    /// before the log existed.
     fetch_interests: FetchInterests,
     /// The last attempt to open the log found its files missing.
     pub(in crate::broker) is_missing: AtomicBool,
 }
 
-/// What the slot's lock guards: held while the log is opened.
+/// The state guarded by a slot's lock, which is held while the log is opened.
 #[derive(Debug, Default)]
 pub struct SlotState {
-    /// The log directory that holds the partition's directory, `None` if it has none yet.
+    /// The log directory that holds the partition, or `None` if it has no directory yet.
     pub directory: Option<Arc<DataDirectory>>,
-    /// The topic was deleted: nothing is opened any more.
+    /// The topic was deleted, so the log must not be opened again.
     pub removed: bool,
-    /// It was said that the log cannot be opened.
+    /// A failure to open the log has been logged.
     pub told_of_failure: bool,
     /// The log is being created in `directory`, and the last attempt failed.
     pub(in crate::broker) is_being_created: bool,
-    /// The damaged file and what is wrong with it; the log is not scanned again before a restart.
+    /// The damaged file and the reason. The log is not scanned again until a restart.
     pub(in crate::broker) damage: Option<(PathBuf, String)>,
     /// Another attempt to open the log is scheduled.
     pub(in crate::broker) reopen_is_planned: bool,
 }
 
 impl TopicPartitions {
-    /// A topic without open partitions.
+    /// Creates a topic without slots.
     pub(in crate::broker) fn new(
         id: TopicId,
         name: TopicName,
@@ -92,12 +90,12 @@ impl TopicPartitions {
         Arc::new(Self { id, name, policy: ArcSwap::from_pointee(policy), slots, listener })
     }
 
-    /// The settings in force. The guard is for short use, not for keeping.
+    /// Returns the effective config. Hold the guard only briefly.
     pub fn policy(&self) -> Guard<Arc<TopicPolicy>> {
         self.policy.load()
     }
 
-    /// Puts other settings in force, in the open logs too.
+    /// Replaces the config, also in the open logs.
     pub fn set_policy(&self, policy: TopicPolicy) {
         let settings = Arc::clone(&policy.settings);
         self.policy.store(Arc::new(policy));
@@ -107,29 +105,28 @@ impl TopicPartitions {
         }
     }
 
-    /// The slot of a partition, if the topic has that many.
+    /// Returns the slot of a partition, or `None` if the index is out of range.
     pub fn slot(&self, index: PartitionIndex) -> Option<Arc<Slot>> {
         let index = usize::try_from(index.get()).ok()?;
         self.slots.read().get(index).cloned()
     }
 
-    /// All slots.
     pub fn slots(&self) -> Vec<Arc<Slot>> {
         self.slots.read().clone()
     }
 
-    /// The partition if it is open.
+    /// Returns the partition if it is open.
     pub fn open_partition(&self, index: PartitionIndex) -> Option<Arc<Partition>> {
         let index = usize::try_from(index.get()).ok()?;
         self.slots.read().get(index)?.partition()
     }
 
-    /// All open partitions.
     pub fn open_partitions(&self) -> Vec<Arc<Partition>> {
         self.slots.read().iter().filter_map(|slot| slot.partition()).collect()
     }
 
-    /// Adds slots up to `count`; `place` says where a partition's directory lies already.
+    /// Adds slots up to `count`. `find_directory` returns the log directory that already holds a
+    /// partition, if any.
     pub fn grow(
         &self,
         count: usize,
@@ -152,22 +149,23 @@ impl Slot {
         Self { index, open: ArcSwapOption::empty(), state, fetch_interests, is_missing }
     }
 
-    /// The partition if it is open.
+    /// Returns the partition if it is open.
     pub fn partition(&self) -> Option<Arc<Partition>> {
         self.open.load_full()
     }
 
-    /// Fetches that wait for data of this partition, open or not.
+    /// Returns the purgatory of fetches that wait for this partition, whether or not it is open.
     pub fn fetch_interests(&self) -> &FetchInterests {
         &self.fetch_interests
     }
 
-    /// The slot's lock; held while its log is opened or removed, so on a blocking thread only.
+    /// Locks the slot. The lock is held while the log is opened or removed, so call this only on a
+    /// blocking thread.
     pub fn lock(&self) -> parking_lot::MutexGuard<'_, SlotState> {
         self.state.lock()
     }
 
-    /// Shows or hides the open partition. Called with the lock held.
+    /// Publishes or withdraws the open partition. Requires the slot's lock.
     pub fn set_partition(&self, partition: Option<Arc<Partition>>) {
         self.open.store(partition);
     }

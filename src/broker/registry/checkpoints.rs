@@ -1,6 +1,8 @@
-//! What the checkpoints of a log directory hold: values of the open partitions over those found at the start, so that a
-//! partition that was not touched in this life keeps its entry. Entries of deleted topics are purged
-//! shortly after the deletion, and in any case before a successor of the same name gets a log.
+//! Collects and writes the offset checkpoints of a log directory.
+//!
+//! The values of open partitions override the entries read at startup, so a partition that was
+//! never opened keeps its entry. Entries of a deleted topic are purged shortly after the deletion,
+//! and always before a new topic of the same name gets a log.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use crate::storage::{Checkpoint, OffsetCheckpoint};
 use crate::types::{Offset, TopicPartition};
 
 impl PartitionRegistry {
-    /// Writes a checkpoint of `directory` as it should be now. Blocks.
+    /// Writes one checkpoint of `directory` with the current values. Blocks.
     pub fn write_checkpoint(
         self: &Arc<Self>,
         directory: &Arc<DataDirectory>,
@@ -23,14 +25,14 @@ impl PartitionRegistry {
         self.write_locked(directory, kind)
     }
 
-    /// Writes the log start offsets now. If their checkpoint was lost, that needs every log of the
-    /// directory to be open. Blocks.
+    /// Writes the log start offset checkpoint now. If it was lost, every log of the directory must
+    /// be opened first. Blocks.
     pub(in crate::broker) fn persist_log_starts(
         self: &Arc<Self>,
         directory: &Arc<DataDirectory>,
     ) -> io::Result<()> {
         if self.lacks_log_starts(directory) {
-            // A log that cannot be opened reports that itself.
+            // `open` reports its own failures.
             self.unopened(directory).iter().for_each(|closed| drop(closed.open()));
         }
         self.write_checkpoint(directory, Checkpoint::LogStart)
@@ -42,7 +44,8 @@ impl PartitionRegistry {
         directory: &Arc<DataDirectory>,
     ) -> io::Result<()> {
         let _one_at_a_time = directory.lock_checkpoints();
-        // Taken first: a topic that is deleted during the rewrite may still be in its result.
+        // Take the list first: a topic that is deleted during the rewrite may still appear in the
+        // new files.
         let stale = directory.stale_entries().on_disk();
         if stale.is_empty() || directory.is_offline() {
             return Ok(());
@@ -54,8 +57,9 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    /// Purges the entries of a predecessor before the log of `name` is created in `place`. Other log
-    /// directories may fail: their entries cannot apply before a move, which rewrites them. Blocks.
+    /// Purges the entries of an earlier topic of the same name before the log of `name` is created
+    /// in `directory`. Failures in other log directories are ignored: their entries can only apply
+    /// after a move, which rewrites them. Blocks.
     pub(in crate::broker) fn purge_predecessor(
         self: &Arc<Self>,
         name: &TopicPartition,
@@ -83,7 +87,8 @@ impl PartitionRegistry {
         directory.write_checkpoint(kind, &self.collect_checkpoint(directory, kind))
     }
 
-    /// Lets the recovery of each log of `directory` begin where it ends now. Blocks.
+    /// Takes producer state snapshots, so that recovery of each log in `directory` can start at its
+    /// current log end offset. Blocks.
     pub(in crate::broker) fn take_interim_snapshots(&self, directory: &Arc<DataDirectory>) {
         for partition in self.open_in(directory) {
             let mut appender = partition.lock();
@@ -94,14 +99,15 @@ impl PartitionRegistry {
         }
     }
 
-    /// Of a lost checkpoint nothing is known but of the logs that were opened since. One without the others would tell the next
-    /// start that nothing was deleted from them.
+    /// Returns true if the log start offset checkpoint was lost and some logs are still unopened. A
+    /// checkpoint without their entries would wrongly tell the next run that no records were
+    /// deleted from them.
     fn lacks_log_starts(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> bool {
         directory.log_start_checkpoint() == LogStartCheckpoint::Lost
             && self.unopened(directory).iter().any(|closed| !closed.is_missing())
     }
 
-    /// The content that a checkpoint of `directory` should have now.
+    /// Returns the current content for one checkpoint of `directory`.
     fn collect_checkpoint(
         &self,
         directory: &Arc<DataDirectory>,
@@ -125,7 +131,7 @@ impl PartitionRegistry {
     }
 }
 
-/// The value of an open partition; `None` where the file has no entry for it.
+/// Returns the checkpoint entry of an open partition, or `None` if it needs none.
 fn value(partition: &Partition, kind: Checkpoint) -> Option<Offset> {
     match kind {
         Checkpoint::RecoveryPoint => Some(partition.lock().log.recovery_point()),

@@ -1,5 +1,5 @@
-//! Which compacted logs that are not open are dirty, told from the sizes of their segments and the cleaner's checkpoint. Nobody
-//! writes to them, so one look is enough.
+//! Finds the unopened compacted logs that are dirty, using only their segment sizes and the cleaner
+//! checkpoint. An unopened log does not change, so one check is enough.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::storage::Checkpoint;
 use crate::types::Offset;
 
 impl PartitionRegistry {
-    /// The logs to open, which makes the cleaner look at them. Each is named once. Blocks.
+    /// Returns the logs to open so that the cleaner checks them. Each log is returned once. Blocks.
     pub fn due_for_cleaning(self: &Arc<Self>, files: &dyn FileSystem) -> Vec<ClosedPartition> {
         let mut due = Vec::new();
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
@@ -33,7 +33,7 @@ impl PartitionRegistry {
                     Ok(segments) if is_dirty(&segments, cleaned_to, &settings) => due.push(closed),
                     Ok(_) => {}
                     Err(error) => {
-                        tracing::warn!(partition = %name, %error, "a log cannot be looked at for cleaning");
+                        tracing::warn!(partition = %name, %error, "failed to check an unopened log for cleaning; skipping it");
                     }
                 }
             }
@@ -42,7 +42,7 @@ impl PartitionRegistry {
     }
 }
 
-/// Base and length of each segment, in order.
+/// Returns the base offset and size of each segment, in order.
 fn segments(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<(Offset, u64)>> {
     let mut segments = Vec::new();
     for entry in files.list(directory)? {
@@ -57,7 +57,8 @@ fn segments(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<(Offset,
     Ok(segments)
 }
 
-/// Might the cleaner find enough? The last segment is the active one; the timestamps that a lag goes by are in the log.
+/// Returns true if the cleaner may find enough to clean. The last segment is active and does not
+/// count. Compaction lag depends on timestamps, which are known only once the log is open.
 fn is_dirty(segments: &[(Offset, u64)], cleaned_to: Offset, settings: &TopicSettings) -> bool {
     let (mut clean_bytes, mut dirty_bytes) = (0, 0);
     for pair in segments.windows(2) {
@@ -89,9 +90,9 @@ mod tests {
     #[test]
     fn the_share_of_sealed_bytes_behind_the_checkpoint_decides() {
         assert!(dirty(0, 0.5, i64::MAX));
-        assert!(!dirty(10, 0.5, i64::MAX), "half is not more than half");
+        assert!(!dirty(10, 0.5, i64::MAX), "the dirty ratio must exceed the minimum");
         assert!(dirty(10, 0.4, i64::MAX));
-        assert!(!dirty(30, 0.0, i64::MAX), "what the last segment holds is never cleaned");
+        assert!(!dirty(30, 0.0, i64::MAX), "the active segment is never cleaned");
     }
 
     #[test]

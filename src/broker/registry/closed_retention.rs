@@ -1,5 +1,5 @@
-//! Which logs that are not open have something that retention would delete, told from the sizes of
-//! their segments and the time index of the oldest one.
+//! Finds the unopened logs from which retention would delete segments, using only their segment
+//! sizes and the time index of the oldest segment.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,8 @@ use crate::log::segment_bases;
 use crate::types::{Offset, Timestamp};
 
 impl PartitionRegistry {
-    /// The logs to open. What nothing is due for is not looked at again before something may be. Blocks.
+    /// Returns the logs to open for retention. The others are not checked again until they may be
+    /// due. Blocks.
     pub fn due_for_retention(
         self: &Arc<Self>,
         files: &dyn FileSystem,
@@ -34,7 +35,7 @@ impl PartitionRegistry {
                     }
                     Ok(_) => due.push(closed),
                     Err(error) => {
-                        tracing::warn!(partition = %name, %error, "a log cannot be looked at for retention");
+                        tracing::warn!(partition = %name, %error, "failed to check an unopened log for retention; retrying at the next pass");
                     }
                 }
             }
@@ -43,7 +44,7 @@ impl PartitionRegistry {
     }
 }
 
-/// When retention may have something to delete.
+/// Returns the earliest time at which retention may delete a segment of this log.
 fn next_look(
     files: &dyn FileSystem,
     directory: &Path,
@@ -56,15 +57,16 @@ fn next_look(
         && settings.cleanup_policy.delete
         && settings.retention_ms >= 0
     {
-        // Copying or restoring a file renews its modification time. Without a usable index the log
-        // is opened, which finds the timestamps; opening one too early deletes nothing.
+        // Copying or restoring a file resets its modification time. Without a usable index, the log
+        // is opened to find its timestamps; opening it too early deletes nothing.
         let largest = largest_timestamp(files, &path.with_extension("timeindex"), *base)?;
         oldest.modified = largest.unwrap_or(Timestamp::new(i64::MIN)).min(oldest.modified);
     }
     Ok(next_due(&stats, settings))
 }
 
-/// The largest record timestamp of a closed segment: the last entry of its time index.
+/// Returns the largest record timestamp of a sealed segment, which is the last entry of its time
+/// index.
 fn largest_timestamp(
     files: &dyn FileSystem,
     index: &Path,
@@ -80,7 +82,7 @@ fn largest_timestamp(
     Ok(TimeIndex::new(&entry[..read], base).iter().next().map(|entry| entry.timestamp))
 }
 
-/// The oldest segment goes when the log is too large, or when it is too old itself.
+/// The oldest segment is due when the log is too large or the segment is too old.
 fn next_due(segments: &[FileStat], settings: &TopicSettings) -> Timestamp {
     let never = Timestamp::new(i64::MAX);
     let Some(oldest) = segments.first().filter(|oldest| oldest.len_bytes > 0) else { return never };
@@ -124,7 +126,11 @@ mod tests {
     #[test]
     fn a_log_is_opened_at_once_when_it_is_too_large() {
         assert_eq!(due(&[10, 10], 10, -1), i64::MIN);
-        assert_eq!(due(&[10, 10], 11, -1), i64::MAX, "the rest would be too little");
+        assert_eq!(
+            due(&[10, 10], 11, -1),
+            i64::MAX,
+            "the remainder would be below retention.bytes"
+        );
     }
 
     #[test]

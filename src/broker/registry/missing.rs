@@ -1,9 +1,10 @@
-//! Partitions that had a log and have lost it: the directory was removed or emptied, or is a link
-//! to nothing. They stay offline until the files are back, an operator resets the partition, or the
-//! topic is deleted. Serving them empty would hand out their offsets again.
+//! Partitions that had a log and have lost it: the directory was removed or emptied, or is a
+//! dangling symbolic link. They stay offline until the files are restored, an operator resets the
+//! partition, or the topic is deleted. Serving them as empty would assign their offsets a second
+//! time.
 //!
-//! The evidence that a log existed is its entry in a partition manifest, or, where an older release
-//! or Kafka wrote the directory, a checkpointed offset above 0.
+//! The evidence that a log existed is its entry in a partition manifest or, if an older release or
+//! Kafka wrote the directory, a checkpointed offset above 0.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,11 +20,11 @@ use crate::log::{create_empty_segment, remove_log_files, segment_bases, topic_id
 use crate::storage::stray_name;
 use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
-/// Partition directories checked before the broker serves; the rest is checked right afterwards in
-/// the background, and each again when its log is opened.
+/// The number of partition directories checked before the broker starts serving. The rest are
+/// checked in the background right afterwards, and each is checked again when its log is opened.
 const CHECKED_AT_START_MAX: usize = 500;
 
-/// What is missing.
+/// Why a log counts as missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MissingCause {
     #[error("the partition directory is missing")]
@@ -41,16 +42,17 @@ pub(crate) enum MissingCause {
 pub(crate) struct MissingLog {
     pub(crate) name: TopicPartition,
     pub(crate) topic_id: TopicId,
-    /// Where the log was.
+    /// The path of the partition directory.
     pub(crate) path: PathBuf,
     pub(crate) cause: MissingCause,
-    /// The highest offset in a checkpoint or in the name of a remaining file. After a kill the log may have ended above it.
+    /// The highest offset in a checkpoint or in the name of a remaining file. After a crash, the
+    /// log may have ended above it.
     pub(crate) known_end: Offset,
 }
 
 impl MissingLog {
-    /// Gives up the lost records: creates an empty log that continues at `next_offset`. No broker
-    /// may be running on the directory. Blocks.
+    /// Abandons the lost records and creates an empty log that continues at `next_offset`. No
+    /// broker may be running on the directory. Blocks.
     pub(crate) fn reset(&self, files: &dyn FileSystem, next_offset: Offset) -> io::Result<()> {
         if next_offset < self.known_end {
             let text = format!("offsets below {} were already assigned", self.known_end);
@@ -68,7 +70,7 @@ impl MissingLog {
         files.create_dir_all(&self.path)?;
         let metadata = partition_metadata::encode(self.topic_id);
         write_atomically(files, &self.path.join(PARTITION_METADATA), &metadata)?;
-        // Last: the partition stays offline until it has a segment.
+        // Create the segment last, because the partition stays offline until it has one.
         create_empty_segment(files, &self.path, next_offset)?;
         files.sync_dir(&self.path)?;
         self.path.parent().map_or(Ok(()), |parent| files.sync_dir(parent))
@@ -76,7 +78,7 @@ impl MissingLog {
 }
 
 impl PartitionRegistry {
-    /// All partitions whose log is missing, in the order of their names. Blocks.
+    /// Returns all partitions whose log is missing, ordered by name. Blocks.
     pub(crate) fn missing_logs(&self) -> Vec<MissingLog> {
         let image = self.metadata.image();
         let missing = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {
@@ -102,7 +104,7 @@ impl PartitionRegistry {
     }
 
     /// Reports the partitions that cannot be served, as far as that is known without opening their
-    /// logs. `absent` have no directory. Blocks.
+    /// logs. `absent` lists those without a directory. Blocks.
     pub(in crate::broker) fn check_at_start(self: &Arc<Self>, absent: &[TopicPartition]) {
         self.report_unserved();
         absent.iter().for_each(|name| self.check_directory_of(name));
@@ -114,7 +116,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Reports the directory of an unopened partition if it is a link or its log is missing. Blocks.
+    /// Reports an unopened partition if its directory is a symbolic link or its log is missing.
+    /// Blocks.
     pub(in crate::broker) fn check_directory_of(self: &Arc<Self>, name: &TopicPartition) {
         let image = self.metadata.image();
         let Some(topic) = image.topic(name.topic.as_str()) else { return };
@@ -122,7 +125,7 @@ impl PartitionRegistry {
         let path = directory.path().join(name.to_string());
         if !matches!(self.find_missing(&directory, name, topic.id), Ok(None)) {
             if let Lookup::Closed(closed) = self.find_replica(topic, name.partition) {
-                // Checks again under the slot's lock, and reports the failure.
+                // `open` checks again under the slot's lock, and reports the failure.
                 let _ = closed.open();
             }
         } else if let Ok(Some(target)) = directory.env().files.link_target(&path) {
@@ -134,7 +137,7 @@ impl PartitionRegistry {
     /// Reports partitions without a leader, and those whose log directory is gone.
     fn report_unserved(self: &Arc<Self>) {
         let (image, node) = (self.metadata.image(), self.settings.node_id);
-        // A log directory that failed is reported as a whole.
+        // A failed log directory is reported as a whole.
         let all_usable = self.placement.offline_count() == 0;
         for topic in image.topics.values() {
             for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
@@ -150,7 +153,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// What is missing of a log that was in `directory` at startup. Blocks.
+    /// Checks whether a log that was in `directory` at startup is missing, and returns the cause.
+    /// Blocks.
     pub(super) fn find_missing(
         &self,
         directory: &DataDirectory,
@@ -168,7 +172,7 @@ impl PartitionRegistry {
         };
         let is_emptied = match &segments[..] {
             [] => self.is_recorded(name, topic) || directory.had_log(name, topic),
-            // Its only segment is empty although records were synced.
+            // The only segment is empty although records had been synced.
             [(Offset::ZERO, segment)] if directory.had_synced_records(name, topic) => {
                 files.stat(segment)?.is_none_or(|stat| stat.len_bytes == 0)
             }
@@ -177,13 +181,14 @@ impl PartitionRegistry {
         Ok(is_emptied.then_some(MissingCause::Segments))
     }
 
-    /// True if the manifest of any log directory lists a log of this very topic.
+    /// Returns true if the manifest of any log directory lists a log with this topic id.
     pub(super) fn is_recorded(&self, name: &TopicPartition, topic: TopicId) -> bool {
         self.directories().iter().any(|place| place.manifest().topic_of(name) == Some(topic))
     }
 }
 
-/// Snapshots and indexes are named after an offset that the log had reached.
+/// Returns the highest offset in a file name. Snapshots and indexes are named after offsets that
+/// the log had reached.
 fn highest_named_offset(files: &dyn FileSystem, directory: &Path) -> Offset {
     let entries = files.list(directory).unwrap_or_default();
     let offsets = entries.iter().filter_map(|entry| entry.name.split('.').next()?.parse().ok());

@@ -1,7 +1,16 @@
-//! All partitions of this node: found by topic, opened on first use, brought in line with the metadata image.
+//! The partition registry (Kafka's `LogManager`): looks up partitions, opens their logs on first
+//! use, and keeps them consistent with the metadata image.
 //!
-//! The image says what exists; the registry holds what has been touched in this life. Creating a topic therefore needs nothing
-//! here, deleting one closes its logs and sets their directories aside.
+//! The image defines which partitions exist; the registry holds those used since startup. Creating
+//! a topic therefore needs no action here. Deleting one closes its logs and renames their
+//! directories for removal.
+//!
+//! - `open`, `parallel`, `recovery_progress`: opening logs. `no_log`: reading without creating one.
+//! - `placement`: which log directory holds which partition.
+//! - `checkpoints`: collects and writes the offset checkpoints.
+//! - `remove`, `stray`, `orphaned_transactions`: deleted topics and unknown directories.
+//! - `missing`, `stored`: lost logs, and the list of logs for offline tools.
+//! - `closed_retention`, `closed_cleaning`: which unopened logs need retention or cleaning.
 
 mod checkpoints;
 mod closed_cleaning;
@@ -55,46 +64,44 @@ pub struct PartitionRegistry {
     in_force: Arc<SettingsInForce>,
     budget: Arc<ByteBudget>,
     health: Arc<Health>,
-    /// When to look next at logs that are not open, for retention. Emptied when settings may have changed.
+    /// When to next check each unopened log for retention. Cleared when configs may have changed.
     retention_looks: Mutex<HashMap<TopicPartition, Timestamp>>,
-    /// Logs that are not open and that the cleaner needs not look at. Emptied when settings may have changed.
+    /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
+    /// changed.
     cleaning_looks: Mutex<BTreeSet<TopicPartition>>,
     pub(super) orphaned_transactions: OrphanedTransactions,
-    /// Read for as long as a log is being opened or set aside; the stop writes it.
+    /// Read-locked while a log is being opened or removed, and write-locked by shutdown.
     closed: RwLock<bool>,
 }
 
-/// What a registry needs.
+/// The arguments of [`PartitionRegistry::new`].
 #[derive(Debug)]
 pub struct NewRegistry {
-    /// Says what exists.
     pub metadata: Arc<MetadataStore>,
-    /// The log directories and what was found in them.
+    /// The log directories and the partitions found in them.
     pub placement: Placement,
-    /// Where later removals are planned.
     pub agenda: Arc<Agenda>,
     /// Receives the events of all partitions.
     pub(super) listener: Arc<dyn PartitionListener>,
-    /// Memory for the newest bytes of all logs.
+    /// The memory for the tail caches of all logs.
     pub tail_pool: Arc<TailPool>,
-    /// What the broker was started with.
+    /// The static config.
     pub settings: Arc<BrokerSettings>,
-    /// The same with what was changed since.
+    /// The effective config.
     pub in_force: Arc<SettingsInForce>,
-    /// The one budget of bytes.
     pub budget: Arc<ByteBudget>,
     /// Where offline partitions are reported.
     pub health: Arc<Health>,
 }
 
-/// A partition that the image knows.
+/// The result of looking up a partition.
 #[derive(Clone, Debug)]
 pub enum Lookup {
-    /// Ready for use.
+    /// The log is open.
     Open(Arc<Partition>),
     /// Its log must be opened first, with [`ClosedPartition::open`] on a blocking thread.
     Closed(ClosedPartition),
-    /// The topic has no such partition.
+    /// The topic or partition does not exist.
     Unknown,
 }
 
@@ -105,19 +112,19 @@ pub struct ClosedPartition {
     topic: Arc<TopicPartitions>,
     slot: Arc<Slot>,
     leader_epoch: LeaderEpoch,
-    /// Why this request may not use the log, whatever state it is in.
+    /// Why this request may not use the log, regardless of the log's state.
     refusal: Option<Refusal>,
 }
 
 impl Lookup {
-    /// True if this node does not lead the partition: NOT_LEADER_OR_FOLLOWER.
+    /// Returns true if this node does not lead the partition (NOT_LEADER_OR_FOLLOWER).
     pub(crate) fn lacks_leader(&self) -> bool {
         matches!(self, Self::Closed(closed) if closed.lacks_leader())
     }
 }
 
 impl PartitionRegistry {
-    /// A registry over log directories whose content `placement` knows.
+    /// Creates a registry with no open partitions.
     pub fn new(args: NewRegistry) -> Arc<Self> {
         Arc::new(Self {
             topics: RwLock::default(),
@@ -137,43 +144,45 @@ impl PartitionRegistry {
         })
     }
 
-    /// From now on no log is opened or set aside. Blocks until those that are just now are done.
+    /// Prevents any further log from being opened or removed, and waits for those in progress.
+    /// Blocks.
     pub(super) fn close(&self) {
         *self.closed.write() = true;
     }
 
-    /// Holds [`Self::close`] up; `None` once that has begun. Never blocks.
+    /// Returns a guard that delays [`Self::close`], or `None` once closing has started. Never
+    /// blocks.
     fn enter(&self) -> Option<RwLockReadGuard<'_, bool>> {
         self.closed.try_read().filter(|closed| !**closed)
     }
 
-    /// The log directories.
+    /// Returns the log directories that were usable at startup.
     pub fn directories(&self) -> &[Arc<DataDirectory>] {
         self.placement.directories()
     }
 
-    /// Where partitions lie.
+    /// Returns the mapping from partitions to log directories.
     pub fn placement(&self) -> &Placement {
         &self.placement
     }
 
-    /// Bytes of the budget that the tails of all logs hold.
+    /// Returns the memory held by the tail caches of all logs.
     pub fn tail_bytes(&self) -> usize {
         self.tail_pool.held_bytes()
     }
 
-    /// Frees the chunks that no tail uses.
+    /// Frees the chunks that no tail cache uses.
     pub(super) fn trim_tail_pool(&self) {
         self.tail_pool.trim();
     }
 
-    /// The memory of the producer state of all logs.
+    /// Returns the memory accounting of the producer state of all logs.
     pub(super) fn producer_memory(&self) -> &Arc<crate::log::ProducerMemory> {
         self.tail_pool.producer_memory()
     }
 
-    /// Finds a partition of a topic that the caller found in an image. One that this node does not
-    /// lead is [`Lookup::Closed`] and cannot be opened.
+    /// Looks up a partition of a topic taken from a metadata image. A partition that this node does
+    /// not lead is returned as [`Lookup::Closed`] and cannot be opened.
     pub fn find(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {
         let is_led = topic.partition(index).is_some_and(|it| it.leader == self.settings.node_id);
         self.lookup(topic, index, (!is_led).then_some(Refusal::NotLeader))
@@ -192,7 +201,7 @@ impl PartitionRegistry {
             .map_or(Lookup::Unknown, |topic| self.find(topic, index))
     }
 
-    /// As [`Self::find`] whoever leads the partition, for recovery and retention.
+    /// Like [`Self::find`], but ignores leadership. Used for recovery and retention.
     pub(super) fn find_replica(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {
         self.lookup(topic, index, None)
     }
@@ -225,8 +234,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// True if a partition has a directory already, or may have one in a log directory that is
-    /// unavailable. A partition of a new topic has none before its log is first used.
+    /// Returns true if the partition has a directory, or may have one in an unavailable log
+    /// directory. A partition of a new topic has none until its log is first used.
     pub fn holds(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let open = self.topics.read().get(&topic.id).and_then(|topic| topic.open_partition(index));
         let assigned = || topic.partition(index)?.directory_of(self.settings.node_id);
@@ -235,13 +244,13 @@ impl PartitionRegistry {
             || !self.placement.serves(assigned())
     }
 
-    /// Partitions that had a directory in `directory` at the start and still have it.
+    /// Returns the partitions that are stored in `directory`, whether or not they are open.
     pub fn found_in(&self, directory: &Arc<DataDirectory>) -> BTreeSet<TopicPartition> {
         let found = self.placement.all_found().into_iter();
         found.filter(|(_, place)| Arc::ptr_eq(place, directory)).map(|(name, _)| name).collect()
     }
 
-    /// The partitions of a directory that were found at the start and are not open yet.
+    /// Returns the partitions that are stored in `directory` and are not open.
     pub fn unopened(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> Vec<ClosedPartition> {
         let image = self.metadata.image();
         let closed = |name: &TopicPartition| match self
@@ -253,23 +262,23 @@ impl PartitionRegistry {
         self.found_in(directory).iter().filter_map(closed).collect()
     }
 
-    /// Every topic touched in this life.
+    /// Returns every topic used since startup.
     pub fn topics(&self) -> Vec<Arc<TopicPartitions>> {
         self.topics.read().values().cloned().collect()
     }
 
-    /// Every open partition.
     pub fn open_partitions(&self) -> Vec<Arc<Partition>> {
         self.topics().iter().flat_map(|topic| topic.open_partitions()).collect()
     }
 
-    /// The open partitions that lie in `directory`, each as of when its turn comes.
+    /// Returns the open partitions in `directory`. Each partition's directory is checked when the
+    /// iterator reaches it.
     pub fn open_in(&self, directory: &Arc<DataDirectory>) -> impl Iterator<Item = Arc<Partition>> {
         self.open_partitions().into_iter().filter(|open| Arc::ptr_eq(&open.directory(), directory))
     }
 
-    /// Brings settings and epochs in line with the newest image and drops topics that it no longer knows: their logs are
-    /// closed and their directories set aside to be removed. Blocks.
+    /// Updates topic configs and leader epochs from the current metadata image, and removes the
+    /// topics that it no longer contains. Blocks.
     pub fn apply_image(&self) {
         let Some(_in_use) = self.enter() else { return };
         let image = self.metadata.image();
@@ -283,11 +292,11 @@ impl PartitionRegistry {
         }
         let mut deleted: Vec<_> = self.placement.all_found().into_iter().map(|it| it.0).collect();
         deleted.retain(|name| image.topic(name.topic.as_str()).is_none());
-        // Their ids are no longer known; no topic has this one.
+        // The ids of these topics are no longer known. No topic has the zero id.
         self.remove_unused(Uuid::ZERO, deleted);
     }
 
-    /// As [`Self::apply_image`], for these topics only. Blocks.
+    /// Like [`Self::apply_image`], for these topics only. Blocks.
     pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
         let Some(_in_use) = self.enter() else { return };
         let image = self.metadata.image();
@@ -308,18 +317,18 @@ impl PartitionRegistry {
         }
     }
 
-    /// Has retention and the cleaner check an unopened log again.
+    /// Makes retention and the cleaner check an unopened log again.
     fn forget_checks(&self, name: &TopicPartition) {
         self.retention_looks.lock().remove(name);
         self.cleaning_looks.lock().remove(name);
     }
 
-    /// Settings of the cleaner, as they are now.
+    /// Returns the effective config of the log cleaner.
     pub fn cleaner_settings(&self) -> CleanerSettings {
         self.in_force.get().cleaner
     }
 
-    /// Settings of a topic: its overrides over what is set for the broker.
+    /// Resolves a topic's config: its overrides on top of the broker's.
     fn settings_of(&self, image: &Image, topic: &Topic) -> TopicSettings {
         let broker = image.overrides(&ConfigResource::Broker(self.settings.node_id));
         let cluster = image.overrides(&ConfigResource::ClusterDefault);
@@ -332,8 +341,9 @@ impl PartitionRegistry {
             return Some(Arc::clone(partitions));
         }
         let mut topics = self.topics.write();
-        // The newest image, read under the lock that `apply` takes after a change: a topic that is deleted just now either is
-        // not in it any more, or gets its entry before `apply` looks for entries to drop.
+        // Read the current image under the lock that topic removal also takes. A concurrently
+        // deleted topic is then either absent from the image, or gets its entry before the removal
+        // searches for it.
         let image = self.metadata.image();
         let topic = image.topic_by_id(topic.id)?;
         let made = topics.entry(topic.id).or_insert_with(|| {
@@ -376,7 +386,7 @@ impl PartitionRegistry {
 }
 
 impl Drop for PartitionRegistry {
-    /// A topic holds its open partitions and they hold the topic: someone has to let go.
+    /// Breaks the reference cycle between each topic and its open partitions.
     fn drop(&mut self) {
         for topic in self.topics() {
             topic.slots().iter().for_each(|slot| slot.set_partition(None));

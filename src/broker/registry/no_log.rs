@@ -1,4 +1,5 @@
-//! Partitions that nobody has written to: they have no directory, and reading them must not make one.
+//! Partitions that have never been written to. They have no directory, and reading them must not
+//! create one.
 
 use std::sync::Arc;
 
@@ -6,24 +7,25 @@ use super::ClosedPartition;
 use crate::broker::partition::{FetchInterests, Partition};
 use crate::types::{LeaderEpoch, TopicId};
 
-/// What there is to read of a partition that was not open when it was looked up.
+/// How to read a partition that was not open when it was looked up.
 #[derive(Debug)]
 pub enum Readable {
-    /// It is open by now.
+    /// The log has been opened since.
     Open(Arc<Partition>),
-    /// Nothing: no directory, no records, no producers. It begins and ends at offset 0, in the epoch of its leader.
+    /// The partition has no directory, records or producers. Its log start and end offsets are 0,
+    /// in this leader epoch.
     Unwritten(LeaderEpoch),
     /// Its log must be opened first, with [`ClosedPartition::open`].
     OnDisk,
-    /// The topic was deleted meanwhile.
+    /// The topic was deleted concurrently.
     Removed,
 }
 
 impl ClosedPartition {
-    /// What there is to read at this moment. Opens nothing, blocks nowhere.
+    /// Returns how the partition can be read now. Opens nothing and does not block.
     pub fn readable(&self) -> Readable {
         if self.refusal.is_some() {
-            // Opening it tells why it cannot be read.
+            // The attempt to open it reports why it cannot be read.
             Readable::OnDisk
         } else if let Some(partition) = self.slot.partition() {
             Readable::Open(partition)
@@ -38,7 +40,8 @@ impl ClosedPartition {
         }
     }
 
-    /// False if its log may lie in a directory that does not work, where nobody can tell whether it was written to.
+    /// Returns false if the partition is assigned to an unavailable log directory, so that it is
+    /// unknown whether it has a log.
     pub(super) fn is_in_reach(&self) -> bool {
         let image = self.registry.metadata.image();
         let topic = image.topic_by_id(self.topic.id);
@@ -47,12 +50,11 @@ impl ClosedPartition {
         state.is_none_or(|state| self.registry.placement.serves(state.directory_of(node)))
     }
 
-    /// The id of its topic.
     pub(crate) fn topic_id(&self) -> TopicId {
         self.topic.id
     }
 
-    /// Fetches that wait for its data; the first write wakes them.
+    /// Returns the purgatory of fetches that wait for this partition. The first append wakes them.
     pub fn fetch_interests(&self) -> &FetchInterests {
         self.slot.fetch_interests()
     }

@@ -1,4 +1,5 @@
-//! Opening a partition's log on first use, and reporting the partitions that cannot be opened.
+//! Opens or creates a partition's log on first use, and reports the partitions that cannot be
+//! opened.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,44 +18,44 @@ use crate::metadata::DirectoryAssignment;
 use crate::storage::Checkpoint;
 use crate::types::{DirectoryId, Offset, TopicId, TopicPartition};
 
-/// Interval between attempts to open a log that is missing, or that failed for lack of descriptors
-/// or disk space. A request for the partition makes an attempt at any time.
+/// The interval between attempts to open a log that failed for lack of file descriptors or disk
+/// space. Every request for the partition also makes an attempt.
 const REOPEN_INTERVAL_MS: i64 = 5_000;
 
-/// Why a partition cannot be used.
+/// Why a partition cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenPartitionError {
-    /// The topic was deleted meanwhile.
+    /// The topic was deleted concurrently.
     #[error("the topic was deleted")]
     Removed,
-    /// Its log directory, or every one for a new partition, is offline.
+    /// The partition's log directory is offline or, for a new partition, all of them are.
     #[error("the log directory is offline")]
     Offline,
-    /// The metadata puts it into a log directory that this node does not have.
+    /// The metadata assigns the partition to a log directory that this node does not have.
     #[error(
-        "it belongs in the log directory with directory.id={0}, which is not among log.dirs or could not be used: bring it back, or delete the topic"
+        "the partition is assigned to the log directory with directory.id={0}, which is not in log.dirs or is unusable; restore that directory or delete the topic"
     )]
     NoSuchDirectory(DirectoryId),
-    /// The broker stops, and its directories may be somebody else's already.
-    #[error("the broker stops")]
+    /// The broker is shutting down, and another process may already own its directories.
+    #[error("the broker is shutting down")]
     Stopped,
-    /// Its files cannot be used.
+    /// The log's files are unusable.
     #[error(transparent)]
     Log(#[from] OpenError),
 }
 
-/// Why one request may not use a log. It is the source of an [`OpenError::Io`], because the
-/// released error enums cannot get new variants.
+/// Why one request may not use a log. It is carried as the source of an [`OpenError::Io`], because
+/// the released error enums cannot gain variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("the partition has no leader: this node has no in-sync replica of it")]
     NotLeader,
-    #[error("an earlier attempt for the same request failed")]
+    #[error("an earlier attempt to open the log for this request failed")]
     FailedBefore,
 }
 
 impl OpenPartitionError {
-    /// True if this node does not lead the partition: NOT_LEADER_OR_FOLLOWER.
+    /// Returns true if this node does not lead the partition (NOT_LEADER_OR_FOLLOWER).
     pub(crate) fn is_not_leader(&self) -> bool {
         let source = self.io_source().and_then(io::Error::get_ref);
         source.and_then(|source| source.downcast_ref()) == Some(&Refusal::NotLeader)
@@ -71,7 +72,8 @@ impl OpenPartitionError {
 }
 
 impl ClosedPartition {
-    /// Opens the log, recovering it if its directory was not stopped cleanly. Blocks; a second caller waits for the first.
+    /// Opens the log, recovering it after an unclean shutdown. Concurrent callers wait for the
+    /// first. Blocks.
     pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
         if let Some(refusal) = self.refusal {
@@ -101,42 +103,43 @@ impl ClosedPartition {
             self.registry.health.clear_offline(self.name());
             self.slot.fetch_interests().wake_all();
         }
-        // Not earlier: the checkpoints that the cleaner writes are of the partitions that are found open.
+        // This must follow `set_partition`: the checkpoints that the cleaner writes take their
+        // values from the open partitions.
         partition.consider_cleaning();
         Ok(partition)
     }
 
-    /// The scheduled attempt to open an offline partition. Blocks.
+    /// Runs the scheduled attempt to open an offline partition. Blocks.
     pub(in crate::broker) fn reopen(&self) {
         self.slot.lock().reopen_is_planned = false;
-        // A failure is reported, and the next attempt scheduled, in there.
+        // `open` reports a failure and schedules the next attempt.
         let _ = self.open();
     }
 
-    /// The same partition for the rest of a request that has failed to open it.
+    /// Returns a copy that refuses to open, for the rest of a request whose first attempt failed.
     pub(in crate::broker) fn after_failed_open(&self) -> Self {
         Self { refusal: self.refusal.or(Some(Refusal::FailedBefore)), ..self.clone() }
     }
 
-    /// True if this node does not lead the partition.
+    /// Returns true if this node does not lead the partition.
     pub(crate) fn lacks_leader(&self) -> bool {
         self.refusal == Some(Refusal::NotLeader)
     }
 
-    /// True if the last attempt to open the log found its files missing.
+    /// Returns true if the last attempt to open the log found its files missing.
     pub(in crate::broker) fn is_missing(&self) -> bool {
         self.slot.is_missing.load(Ordering::Relaxed)
     }
 
-    /// Says in the log and in `/readyz` that the partition is offline.
+    /// Reports in the broker's log and in `/readyz` that the partition is offline.
     pub(super) fn report_offline(&self, error: &OpenPartitionError) {
-        tracing::error!(partition = %self.name(), %error, "the log cannot be opened: the partition is not served");
+        tracing::error!(partition = %self.name(), %error, "failed to open the log; the partition is offline");
         self.registry.health.set_offline(self.name(), error);
     }
 
     fn open_failed(&self, state: &mut SlotState, error: &OpenPartitionError) {
         match error {
-            // Final until the next start: files that come back may be half copied.
+            // This is final until a restart, because files that reappear may be only partly copied.
             OpenPartitionError::Log(OpenError::Damaged { file, reason }) => {
                 state.damage = Some((file.clone(), reason.clone()));
             }
@@ -147,7 +150,8 @@ impl ClosedPartition {
         if let (true, Some(source), Some(place)) =
             (state.is_being_created, no_room, &state.directory)
         {
-            // It has no records to serve; this is one more append that the producer retries.
+            // The partition has no records to serve, so treat this as a rejected append that the
+            // producer retries.
             return place.append_refused(&self.name(), source);
         }
         if std::mem::replace(&mut state.told_of_failure, true) {
@@ -161,16 +165,15 @@ impl ClosedPartition {
         }
     }
 
-    /// Name and number.
     pub fn name(&self) -> TopicPartition {
         TopicPartition { topic: self.topic.name.clone(), partition: self.slot.index }
     }
 
-    /// Where consumers of the log end, as the clean stop before this life wrote it down; `None` if the log must be recovered
-    /// before that is known. Opens nothing.
+    /// Returns the high watermark that the previous clean shutdown checkpointed, or `None` if it is
+    /// unknown until the log is recovered. Opens nothing.
     pub fn end_at_stop(&self) -> Option<Offset> {
         let Some(place) = self.registry.placement.found(&self.topic.name, self.slot.index) else {
-            // Nobody has ever written to it.
+            // The partition has never been written to.
             return self.is_in_reach().then_some(Offset::ZERO);
         };
         if place.needs_recovery() || place.is_offline() {
@@ -179,20 +182,21 @@ impl ClosedPartition {
         place.checkpoint_entry(Checkpoint::HighWatermark, &self.name())
     }
 
-    /// After a failure `state` keeps the log directory: the next attempt may find it in order.
+    /// After a failure, `state` keeps the log directory so that the next attempt uses the same one.
     fn open_or_create(&self, state: &mut SlotState) -> Result<Arc<Partition>, OpenPartitionError> {
         if state.directory.is_none() {
             state.directory = Some(self.place_of_new()?);
             state.is_being_created = true;
         }
-        let place = state.directory.clone().expect("it was set above");
+        let place = state.directory.clone().expect("the directory was set above");
         if place.is_offline() {
             return Err(OpenPartitionError::Offline);
         }
         let result =
             if state.is_being_created { self.create(&place) } else { self.open_found(&place) };
         match result {
-            // If this topic had a log, the directory has replaced it and the partition is offline.
+            // The directory belongs to another topic id. If the current topic had a log, that log
+            // was replaced and the partition stays offline.
             Err(OpenPartitionError::Log(OpenError::OtherTopic { found, .. }))
                 if !self.registry.is_recorded(&self.name(), self.topic.id)
                     && self.set_predecessor_aside(&place, found, state) =>
@@ -204,7 +208,7 @@ impl ClosedPartition {
         }
     }
 
-    /// Renames the directory of an earlier topic of this name; true if that succeeded.
+    /// Renames the directory of an earlier topic with this name. Returns true on success.
     fn set_predecessor_aside(
         &self,
         place: &Arc<DataDirectory>,
@@ -227,7 +231,7 @@ impl ClosedPartition {
         is_renamed
     }
 
-    /// The partition had a log when the broker started.
+    /// Opens the log of a partition that had one at startup.
     fn open_found(&self, place: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
         let (name, path) = (self.name(), self.path_in(place));
         let missing = self.registry.find_missing(place, &name, self.topic.id);
@@ -247,9 +251,9 @@ impl ClosedPartition {
             cleaned_to: place.checkpoint_entry(Checkpoint::Cleaner, &name),
         };
         let mut log = self.open_log(place, &found)?;
-        // A full disk must not keep existing records from being read.
+        // A full disk must not prevent reading existing records.
         if let Err(error) = self.record_found(place, &mut log) {
-            tracing::warn!(partition = %name, %error, "cannot record the log in the partition manifest; trying again at the next start");
+            tracing::warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying at the next startup");
         }
         Ok(self.to_partition(place, log, &found))
     }
@@ -269,7 +273,8 @@ impl ClosedPartition {
         Ok(self.to_partition(place, log, &new))
     }
 
-    /// A log that was restored or taken over has records already, so no append will sync its entry.
+    /// Records an existing log in the manifest and syncs it. A restored log, or one taken over from
+    /// Kafka, already has records, so the sync cannot wait for an append.
     fn record_found(&self, place: &DataDirectory, log: &mut Log) -> io::Result<()> {
         self.record(place, log)?;
         place.manifest().sync().inspect_err(|error| {
@@ -277,7 +282,8 @@ impl ClosedPartition {
         })
     }
 
-    /// Records in the manifest that this partition has a log, once that log survives a power cut.
+    /// Makes the partition directory durable, then records in the manifest that the partition has a
+    /// log.
     fn record(&self, place: &DataDirectory, log: &mut Log) -> io::Result<()> {
         let name = self.name();
         if place.manifest().topic_of(&name) == Some(self.topic.id) {
@@ -296,7 +302,8 @@ impl ClosedPartition {
         place.path().join(self.name().to_string())
     }
 
-    /// Where the metadata puts the log; it is told where nobody has decided that yet.
+    /// Returns the log directory that the metadata assigns to a new log. If there is none, chooses
+    /// one and records it in the metadata.
     fn place_of_new(&self) -> Result<Arc<DataDirectory>, OpenPartitionError> {
         let image = self.registry.metadata.image();
         let topic = image.topic_by_id(self.topic.id).ok_or(OpenPartitionError::Removed)?;
@@ -307,9 +314,9 @@ impl ClosedPartition {
             self.registry.placement.moved(&self.name(), &place);
             let (topic, partition) = (self.topic.id, self.slot.index);
             let assignment = DirectoryAssignment { topic, partition, directory: place.id() };
-            // Nothing is lost without it: the next start finds the log and tells then.
+            // This is harmless: the next startup finds the log and updates the metadata.
             if let Err(error) = self.registry.metadata.assign_directories(vec![assignment]) {
-                tracing::warn!(partition = %self.name(), %error, "the metadata does not know the log directory");
+                tracing::warn!(partition = %self.name(), %error, "failed to record the partition's log directory in the metadata; retrying at the next startup");
             }
         }
         Ok(place)
@@ -332,7 +339,8 @@ impl ClosedPartition {
             log_start_checkpoint: found.log_start_checkpoint,
             cleaned_to: found.cleaned_to.unwrap_or(Offset::ZERO),
         };
-        // What recovery kept may be in the page cache alone, and consumers are about to see it.
+        // Data kept by recovery may exist only in the page cache, so sync it before consumers see
+        // it.
         let opened = Log::open_checked(args, found.evidence, &progress)
             .and_then(|mut log| log.sync_after_open().map(|()| log));
         if let Err(error @ OpenError::Sync { source, .. }) = &opened
@@ -355,7 +363,7 @@ impl ClosedPartition {
     }
 }
 
-/// What is known of a log before it is opened.
+/// What is known about a log before it is opened.
 struct Found {
     start: StartMode,
     evidence: Evidence,

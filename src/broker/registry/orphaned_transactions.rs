@@ -1,9 +1,9 @@
 //! Transactions that were open in a partition when its topic was deleted.
 //!
-//! The coordinator knows partitions by name only, so it would send their markers to a later topic
-//! of that name. Such a marker is skipped unless the producer has written to the successor too. The
-//! set is kept in memory; after a restart the marker is written, as Kafka always does. It ends no
-//! transaction there and only takes an offset.
+//! The coordinator knows partitions only by name, so it would send their markers to a later topic
+//! of that name. Such a marker is skipped unless the producer has also written to the new topic.
+//! The set is kept only in memory, so after a restart the marker is written, as Kafka always does.
+//! It then ends no transaction and merely occupies an offset.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 
 use crate::types::{ProducerId, TopicPartition};
 
-/// At most one entry for each transaction that was open; removed when that transaction ends.
+/// Holds at most one entry per open transaction, until that transaction ends.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct OrphanedTransactions {
     partitions: Mutex<HashMap<ProducerId, HashSet<TopicPartition>>>,
-    /// Spares produce requests the lock; changed under it.
+    /// Lets produce requests skip the lock; modified under the lock.
     has_any: AtomicBool,
 }
 
@@ -27,7 +27,8 @@ impl OrphanedTransactions {
         self.has_any.store(true, Ordering::Release);
     }
 
-    /// The producer is about to write to these partitions, which then need its marker.
+    /// Records that the producer is about to write to these partitions, so they need its marker
+    /// after all.
     pub(in crate::broker) fn revive(
         &self,
         producer: ProducerId,
@@ -40,7 +41,7 @@ impl OrphanedTransactions {
         }
     }
 
-    /// Removes and returns the partitions that need no marker of this producer.
+    /// Removes and returns the partitions that need no marker from this producer.
     pub(in crate::broker) fn take(&self, producer: ProducerId) -> HashSet<TopicPartition> {
         let mut partitions = self.partitions.lock();
         let orphaned = partitions.remove(&producer).unwrap_or_default();

@@ -1,8 +1,8 @@
-//! Which log directory holds which partition.
+//! Tracks which log directory holds which partition.
 //!
-//! The metadata says where a partition belongs; what was found on the disks at the start says where it is, and the metadata
-//! is brought in line with that. A partition whose directory failed, or is not there, is offline and is never made anew
-//! elsewhere: its records may come back.
+//! The metadata assigns each partition to a directory, but the location found on disk at startup
+//! takes precedence and the metadata is updated to match. A partition whose directory has failed or
+//! is absent is offline. It is never recreated elsewhere, because its records may come back.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::OpenPartitionError;
 use crate::broker::log_dir::{DataDirectory, FailedDirectory};
 use crate::types::{DirectoryId, PartitionIndex, TopicName, TopicPartition};
 
-/// The log directories and what was found in them.
+/// The log directories and the partitions that they hold.
 #[derive(Debug)]
 pub struct Placement {
     directories: Vec<Arc<DataDirectory>>,
@@ -23,7 +23,8 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// `found` are partitions by the directory that holds them; `failed` are the directories that nobody could look into.
+    /// `found` maps partitions to the directory that holds them. `failed` lists the directories
+    /// that could not be read.
     pub fn new(
         directories: Vec<Arc<DataDirectory>>,
         failed: Vec<FailedDirectory>,
@@ -32,23 +33,23 @@ impl Placement {
         Self { directories, failed, found: found.into_iter().collect() }
     }
 
-    /// All directories that were usable at the start.
+    /// Returns the directories that were usable at startup.
     pub fn directories(&self) -> &[Arc<DataDirectory>] {
         &self.directories
     }
 
-    /// Those that were not.
+    /// Returns the directories that were unusable at startup.
     pub fn failed(&self) -> &[FailedDirectory] {
         &self.failed
     }
 
-    /// How many directories do not work now.
+    /// Returns the number of directories that are offline now.
     pub fn offline_count(&self) -> usize {
         let offline = self.directories.iter().filter(|directory| directory.is_offline());
         self.failed.len() + offline.count()
     }
 
-    /// Takes note that the slot of a partition is being made; the directory that holds it already, if any.
+    /// Returns the directory that holds a partition, if any.
     pub fn found(
         &self,
         topic: &TopicName,
@@ -58,13 +59,15 @@ impl Placement {
         self.found.get(&name).map(|entry| Arc::clone(entry.value()))
     }
 
-    /// True if a partition that the metadata puts into `assigned` can be served; `None` is one that has no place yet.
+    /// Returns true if a partition assigned to this directory can be served. `None` means that it
+    /// has no assignment yet.
     pub fn serves(&self, assigned: Option<DirectoryId>) -> bool {
         let Some(id) = assigned else { return true };
         self.directories.iter().any(|directory| directory.id() == id && !directory.is_offline())
     }
 
-    /// The directory for the new log of a partition: where the metadata puts it, else the one with the fewest.
+    /// Chooses the directory for a new log: the assigned one, or else the one with the fewest
+    /// partitions.
     pub fn of_new(
         &self,
         assigned: Option<DirectoryId>,
@@ -78,7 +81,7 @@ impl Placement {
         Ok(Arc::clone(directory))
     }
 
-    /// The one that works and holds the fewest partitions (Kafka's `LogManager.nextLogDirs`).
+    /// Returns the online directory with the fewest partitions (Kafka's `LogManager.nextLogDirs`).
     fn fewest(&self) -> Option<Arc<DataDirectory>> {
         let held = |directory: &Arc<DataDirectory>| {
             self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory)).count()
@@ -87,17 +90,18 @@ impl Placement {
         online.min_by_key(|directory| held(directory)).cloned()
     }
 
-    /// A partition has a directory in another place now.
+    /// Records that a partition is now stored in `to`.
     pub fn moved(&self, partition: &TopicPartition, to: &Arc<DataDirectory>) {
         self.found.insert(partition.clone(), Arc::clone(to));
     }
 
-    /// A partition's directory is gone or renamed: a partition of the same name made later starts anew.
+    /// Records that a partition's directory was removed or renamed, so a later partition of the
+    /// same name starts empty.
     pub fn forget(&self, partition: &TopicPartition) {
         self.found.remove(partition);
     }
 
-    /// Partitions found at the start and not forgotten since.
+    /// Returns every partition that has a directory, with its log directory.
     pub fn all_found(&self) -> Vec<(TopicPartition, Arc<DataDirectory>)> {
         self.found.iter().map(|entry| (entry.key().clone(), Arc::clone(entry.value()))).collect()
     }

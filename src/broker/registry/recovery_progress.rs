@@ -1,4 +1,4 @@
-//! What is told of the recovery of one log: two gauges, and a line now and then if there is much to scan.
+//! Reports the recovery progress of one log: two gauges, and periodic log messages for large scans.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -8,12 +8,13 @@ use crate::env::Clock;
 use crate::log::RecoveryProgress;
 use crate::observe::Metrics;
 
-/// A log with less to scan is done before anybody asks: it gets no line of its own.
+/// Smaller scans finish quickly and log no progress.
 const TOLD_FROM_BYTES: u64 = 1 << 30;
-/// Lines of one log.
+/// The number of progress messages per log.
 const REPORTS: u64 = 10;
 
-/// One log while it is recovered. What it has not scanned when it ends is taken off the gauges.
+/// The progress of one log's recovery. On drop, any unscanned remainder is subtracted from the
+/// gauges.
 #[derive(Debug)]
 pub(in crate::broker) struct LogRecovery<'r> {
     metrics: &'r Metrics,
@@ -26,7 +27,7 @@ pub(in crate::broker) struct LogRecovery<'r> {
 }
 
 impl<'r> LogRecovery<'r> {
-    /// Of the log in `directory`; nothing is to be done yet.
+    /// Creates a reporter for the log in `directory`, with no work announced yet.
     pub(in crate::broker) fn new(
         metrics: &'r Metrics,
         clock: &'r dyn Clock,
@@ -48,8 +49,8 @@ impl<'r> LogRecovery<'r> {
         let percent = scanned * 100 / of;
         let segments_left = self.segments_left.load(Ordering::Relaxed);
         tracing::info!(
-            directory = %self.directory.display(), percent, scanned, of, segments_left, seconds,
-            "recovering a log"
+            directory = %self.directory.display(), percent, scanned_bytes = scanned, total_bytes = of, segments_left, seconds,
+            "log recovery in progress"
         );
     }
 }
@@ -66,7 +67,7 @@ impl RecoveryProgress for LogRecovery<'_> {
     fn scanned(&self, bytes: u64) {
         let of = self.bytes.load(Ordering::Relaxed);
         let before = self.scanned.load(Ordering::Relaxed);
-        // Damage that shows on the way has more scanned than was announced.
+        // Corruption found during the scan can make it exceed the announced size.
         let scanned = (before + bytes).min(of);
         self.scanned.store(scanned, Ordering::Relaxed);
         self.metrics.recovery_bytes_left.add(-signed(scanned - before));
@@ -115,7 +116,7 @@ mod tests {
         first.segment_done();
         assert_eq!(left(), (2, 150));
         drop(first);
-        assert_eq!(left(), (1, 50), "cut in its second segment");
+        assert_eq!(left(), (1, 50), "the first log was truncated in its second segment");
         second.scanned(80);
         second.segment_done();
         assert_eq!(left(), (0, 0));

@@ -1,6 +1,6 @@
-//! Removes deleted topics: their logs, their directories and everything that is keyed by their name.
+//! Removes deleted topics: their logs, their directories and all state keyed by their name.
 //!
-//! As in Kafka a directory is renamed to `-delete` first and removed after `file.delete.delay.ms`,
+//! As in Kafka, a directory is first renamed to `-delete` and removed after `file.delete.delay.ms`,
 //! so that fetches in flight can finish.
 
 use std::io;
@@ -24,7 +24,7 @@ pub(super) struct DeletedLog {
 }
 
 impl PartitionRegistry {
-    /// Closes the logs of a topic that is gone and sets its directories aside. Blocks.
+    /// Closes the logs of a deleted topic and schedules the removal of its directories. Blocks.
     pub(super) fn remove(&self, topic: &TopicPartitions) {
         self.topics.write().remove(&topic.id);
         let slots = topic.slots();
@@ -32,7 +32,8 @@ impl PartitionRegistry {
         self.set_aside(topic.id, &logs, topic.policy().settings.file_delete_delay_ms);
     }
 
-    /// As [`Self::remove`], for partitions of a topic that was not used since startup. Blocks.
+    /// Like [`Self::remove`], for partitions of a topic that has not been used since startup.
+    /// Blocks.
     pub(super) fn remove_unused(&self, topic: TopicId, names: Vec<TopicPartition>) {
         let log = |name: TopicPartition| {
             let directory = self.placement.found(&name.topic, name.partition)?;
@@ -52,7 +53,8 @@ impl PartitionRegistry {
         if let Some(partition) = &partition {
             partition.retire();
             slot.set_partition(None);
-            // The cleaner stops now, and must not meet a later directory of the same name.
+            // Wait for the cleaner to stop, so that it cannot touch a later directory of the same
+            // name.
             drop(partition.cleaning().lock());
             self.orphan_transactions(partition, &name);
         }
@@ -71,7 +73,7 @@ impl PartitionRegistry {
         }
     }
 
-    /// Drops what is kept in memory under the name of a deleted partition.
+    /// Drops the in-memory state keyed by the name of a deleted partition.
     fn forget(&self, name: &TopicPartition) {
         self.placement.forget(name);
         self.forget_checks(name);
@@ -81,7 +83,8 @@ impl PartitionRegistry {
 
     /// Renames the directories of deleted partitions and schedules their removal. Blocks.
     fn set_aside(&self, topic: TopicId, logs: &[DeletedLog], delay_ms: i64) {
-        // Everywhere: a move leaves entries in both its source and its target.
+        // Cover all log directories, because a move leaves entries in both its source and its
+        // target.
         for directory in self.directories() {
             logs.iter().for_each(|log| directory.discard_entries(&log.name));
         }
@@ -93,9 +96,9 @@ impl PartitionRegistry {
             }
             directory.record_deleted(topic, &names);
             here().for_each(|log| self.rename_deleted(log, delay_ms));
-            // If a crash undoes the renames, the next start finishes the deletion.
+            // If a crash undoes the renames, the next startup finishes the deletion.
             if let Err(error) = directory.sync_names() {
-                tracing::warn!(directory = %directory.path().display(), %error, "cannot sync the renames of deleted partitions");
+                tracing::warn!(directory = %directory.path().display(), %error, "failed to sync the renames of deleted partitions; after a crash, the next startup repeats them");
             }
         }
     }
@@ -104,7 +107,8 @@ impl PartitionRegistry {
         let (env, root) = (log.directory.env(), log.directory.path());
         let from = root.join(log.name.to_string());
         let rename = |to: &Arc<Path>| match &log.partition {
-            // Whoever still holds the log must not reach a successor's files by their path.
+            // Remaining users of the log must not reach the files of a new topic through the old
+            // path.
             Some(partition) => partition.lock().log.relocate(to, || env.files.rename(&from, to)),
             None => env.files.rename(&from, to),
         };
@@ -112,7 +116,7 @@ impl PartitionRegistry {
         let result = match renamed {
             Ok(()) => return,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-            // The longer name needs disk space, which this deletion may be meant to free.
+            // The longer name needs disk space, which this deletion may be intended to free.
             Err(error) if is_no_room(&error) => {
                 let files = env.files.as_ref();
                 remove_log_files(files, &from).and_then(|()| files.remove_dir_all(&from))
@@ -120,13 +124,13 @@ impl PartitionRegistry {
             Err(error) => Err(error),
         };
         if let Err(error) = result {
-            tracing::error!(partition = %log.name, %error, "cannot rename the directory of a deleted partition; it stays until the next start");
+            tracing::error!(partition = %log.name, %error, "cannot rename the directory of a deleted partition; it remains until the next startup");
         }
     }
 }
 
-/// Removes a `-delete` directory. Of a symbolic link it removes the log's files and the link; the
-/// target itself, which may be a mount point, and anything else in it stay. Blocks.
+/// Removes a `-delete` directory. For a symbolic link, this removes the log's files and the link,
+/// but keeps the target directory, which may be a mount point, and any other files in it. Blocks.
 pub(in crate::broker) fn remove_deleted_directory(
     files: &dyn FileSystem,
     path: &Path,
@@ -136,7 +140,8 @@ pub(in crate::broker) fn remove_deleted_directory(
         result => result,
     };
     if let Some(target) = files.link_target(path)? {
-        // `t-0.<id>-delete` was `t-0`; an operator may have linked that name to the target again.
+        // `t-0.<id>-delete` was `t-0`, and an operator may have linked that name to the same target
+        // again.
         let live = path.with_extension("");
         let topic = |path: &Path| topic_id_in(files, path).ok().flatten();
         let is_reused = files.link_target(&live)? == Some(target)

@@ -1,4 +1,4 @@
-//! The logs that were on disk at the start, for the commands that read them without serving.
+//! Lists the logs found on disk at startup, for commands that read them without running a broker.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::log::{DamageRules, topic_id_in};
 use crate::storage::Checkpoint;
 use crate::types::{Offset, TopicPartition};
 
-/// The directory of one partition, and what its recovery would take for damage.
+/// The directory of one partition, and the rules by which its recovery detects corruption.
 #[derive(Debug)]
 pub(crate) struct StoredLog {
     pub(crate) name: TopicPartition,
@@ -18,7 +18,7 @@ pub(crate) struct StoredLog {
 }
 
 impl PartitionRegistry {
-    /// All partitions that have a log, in the order of their names. Blocks.
+    /// Returns all partitions that have a log, ordered by name. Blocks.
     pub(crate) fn stored_logs(&self) -> Vec<StoredLog> {
         let image = self.metadata.image();
         let stored = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {

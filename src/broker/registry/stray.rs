@@ -30,11 +30,11 @@ pub(in crate::broker) struct UnknownDirectory<'a> {
 }
 
 impl UnknownDirectory<'_> {
-    /// Finishes an interrupted deletion, or else keeps the directory as a stray. Returns true if the
-    /// directory was renamed. Blocks.
+    /// Finishes an interrupted deletion, or else keeps the directory as a stray. Returns true if
+    /// the directory was renamed. Blocks.
     ///
-    /// Data is deleted only if the metadata log records the removal of its topic: if the metadata has
-    /// merely lost the topic, this directory may be all that is left of it.
+    /// Data is deleted only if the metadata log records the removal of its topic: if the metadata
+    /// has merely lost the topic, this directory may be all that is left of it.
     pub(in crate::broker) fn set_aside(
         &self,
         env: &Env,
@@ -74,7 +74,7 @@ pub(super) fn rename_for_deletion(
     Ok(())
 }
 
-/// Renames the directory of a partition that the metadata does not know, as Kafka does; true if it was renamed.
+/// Renames a partition directory to `-stray`, as Kafka does. Returns true on success.
 pub(in crate::broker) fn rename_to_stray(
     env: &Env,
     directory: &Path,
@@ -83,11 +83,11 @@ pub(in crate::broker) fn rename_to_stray(
     let to = stray_name(name, env.random.uuid());
     match env.files.rename(&directory.join(name.to_string()), &directory.join(&to)) {
         Ok(()) => {
-            tracing::warn!(partition = %name, renamed = to, "the metadata does not know this partition, set aside");
+            tracing::warn!(partition = %name, renamed = to, "found a stray partition directory; renamed it to -stray");
             true
         }
         Err(error) => {
-            tracing::error!(partition = %name, %error, "the metadata does not know this partition, and it cannot be set aside");
+            tracing::error!(partition = %name, %error, "found a stray partition directory, but failed to rename it to -stray");
             false
         }
     }

@@ -1,12 +1,16 @@
-//! The sync threads of one log directory: one for the partitions of clients, one for those of coordinators.
+//! Group commit: the sync threads of the log directories. Each directory has one thread for
+//! ordinary topics and one for internal topics; `pool` lets a thread fsync several files in
+//! parallel.
 //!
-//! Partitions with unsynced appends stand in a queue, each at most once. The thread takes all of them, syncs their files and
-//! lets go of the replies and fetches that waited; what arrives meanwhile forms the next group. So the sync in flight is the
-//! batching window: one record in flight costs one `fdatasync` and two wake-ups, a thousand cost the same.
+//! Partitions with unsynced appends are queued, each at most once. The thread takes the whole queue
+//! as a group, fsyncs its files, and releases the responses and fetches that waited. Partitions
+//! that arrive in the meantime form the next group. The sync in flight is thus the batching window:
+//! a thousand records cost the same one `fdatasync` and two wake-ups as a single record.
 //!
-//! A failed sync is final: the kernel may have dropped the pages, so a second try could succeed without the data. The
-//! directory goes offline and every waiter is let go to find that out. The exception is a directory that
-//! cannot be synced for lack of a descriptor or disk space: that drops no pages, so it is retried.
+//! A failed fsync is final, because the kernel may have dropped the dirty pages and a retry could
+//! succeed without the data. The log directory goes offline, and all waiters are released to
+//! observe that. The exception is a directory fsync that fails for lack of file descriptors or disk
+//! space: it drops no pages, so it is retried.
 
 mod pool;
 
@@ -25,12 +29,13 @@ use crate::env::{Env, is_of_a_name, spawn_thread};
 use crate::observe::Metrics;
 use crate::types::DirectoryId;
 
-/// Syncs of one file system share journal commits when they run together, so clients get many at a time.
+/// Concurrent fsyncs on one file system share journal commits, so ordinary topics get many at a
+/// time.
 const CLIENTS_PARALLEL_MAX: usize = 16;
-/// Coordinators get few, so that the commits that clients wait for come in between.
+/// Internal topics get few, so that the journal commits that producers wait for can interleave.
 const COORDINATORS_PARALLEL_MAX: usize = 4;
 
-/// Pause between retries of a deferred sync; the first retry follows at once.
+/// The backoff between retries of a deferred sync. The first retry is immediate.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The sync queues of all log directories that were usable at startup.
@@ -57,7 +62,7 @@ impl SyncThreads {
     }
 }
 
-/// The queues of a log directory.
+/// The two sync queues of one log directory.
 #[derive(Debug)]
 pub struct SyncQueues {
     clients: Arc<SyncQueue>,
@@ -65,7 +70,7 @@ pub struct SyncQueues {
 }
 
 impl SyncQueues {
-    /// Empty queues and their threads.
+    /// Creates the queues and starts their threads.
     pub fn start(env: &Env, of: DirectoryId, metrics: &Arc<Metrics>) -> io::Result<Self> {
         let start = |parallel_max| SyncQueue::start(env, of, Arc::clone(metrics), parallel_max);
         Ok(Self {
@@ -74,7 +79,8 @@ impl SyncQueues {
         })
     }
 
-    /// Lists a partition. The caller sees to it that it is listed once ([`Partition::queue_sync`]), always in one lane.
+    /// Queues a partition. The caller ensures that it is queued only once
+    /// ([`Partition::queue_sync`]), and always in the same lane.
     pub fn push(&self, lane: SyncLane, partition: Arc<Partition>) {
         match lane {
             SyncLane::Clients => self.clients.push(partition),
@@ -82,18 +88,19 @@ impl SyncQueues {
         }
     }
 
-    /// Blocks while the sync for clients lasts that is in flight now, if one is, and for `at_most`.
+    /// Blocks until the sync in flight for ordinary topics, if any, has ended. Returns false if
+    /// `timeout` expired first.
     pub fn wait_for_sync_in_flight(&self, timeout: Duration) -> bool {
         self.clients.wait_for_group(self.clients.state.lock(), timeout)
     }
 
-    /// Lets the threads end once they have synced what is listed.
+    /// Tells the threads to exit once they have synced the queued partitions.
     fn end(&self) {
         self.clients.end();
         self.coordinators.end();
     }
 
-    /// Syncs what is listed, then ends the threads. Blocks.
+    /// Syncs the queued partitions, then joins the threads. Blocks.
     fn close(&self) {
         self.end();
         self.clients.close();
@@ -108,10 +115,9 @@ impl Drop for SyncQueues {
     }
 }
 
-/// Partitions to be synced next.
+/// The partitions to sync next, and the thread that syncs them.
 #[derive(Debug)]
 struct SyncQueue {
-    /// The directory.
     of: DirectoryId,
     state: Mutex<QueueState>,
     pushed: Condvar,
@@ -137,7 +143,7 @@ impl SyncQueue {
         }
     }
 
-    /// An empty queue and its thread, which syncs up to `parallel_max` files at the same time.
+    /// Creates a queue and starts its thread, which fsyncs up to `parallel_max` files at a time.
     fn start(
         env: &Env,
         of: DirectoryId,
@@ -158,7 +164,7 @@ impl SyncQueue {
         state.dirty.push(partition);
         let first = state.dirty.len() == 1;
         drop(state);
-        // The thread sleeps only when the queue is empty, so only the first entry has to wake it.
+        // The thread sleeps only while the queue is empty, so only the first entry has to wake it.
         if first {
             self.pushed.notify_one();
         }
@@ -169,17 +175,18 @@ impl SyncQueue {
         self.pushed.notify_one();
     }
 
-    /// Waits until the group in flight, if any, is synced. Returns false if `timeout` expired first.
+    /// Waits until the group in flight, if any, is synced. Returns false if `timeout` expired
+    /// first.
     fn wait_for_group(&self, mut state: MutexGuard<'_, QueueState>, timeout: Duration) -> bool {
         !state.in_flight || !self.group_ended.wait_for(&mut state, timeout).timed_out()
     }
 
-    /// Waits for the end of the thread. Blocks.
+    /// Joins the thread. Blocks.
     fn close(&self) {
         if let Some(thread) = self.thread.lock().take()
             && thread.join().is_err()
         {
-            tracing::error!("the sync thread had panicked");
+            tracing::error!("a sync thread panicked before shutdown");
         }
     }
 
@@ -198,7 +205,7 @@ impl SyncQueue {
         }
     }
 
-    /// False if the queue is closing: closing a log syncs what is left.
+    /// Returns false if the queue is closing; closing a log then syncs whatever is left.
     fn pause_before_retry(&self, is_first_retry: bool) -> bool {
         let mut state = self.state.lock();
         if !is_first_retry {
@@ -207,11 +214,12 @@ impl SyncQueue {
         !state.closing
     }
 
-    /// Swaps the queue for the empty `group`; false once the queue is closed and empty.
+    /// Swaps the queued partitions into the empty `group`. Returns false once the queue is closed
+    /// and empty.
     fn next_group(&self, group: &mut Vec<Arc<Partition>>) -> bool {
         let mut state = self.state.lock();
         state.in_flight = false;
-        // One load where nobody waits.
+        // This costs a single load if no thread is waiting.
         self.group_ended.notify_all();
         while state.dirty.is_empty() {
             if state.closing {
@@ -225,8 +233,8 @@ impl SyncQueue {
     }
 }
 
-/// Closes logs that were waiting for this sync, and all idle ones if a sync was deferred. Returns
-/// the partitions to retry, and whether this is the first retry of each.
+/// Closes the logs that were waiting for this sync, or all idle logs if a sync was deferred.
+/// Returns the partitions to retry, and whether this is the first retry for all of them.
 fn free_descriptors(group: &[Arc<Partition>]) -> (Vec<Weak<Partition>>, bool) {
     let deferred = || group.iter().filter(|partition| partition.sync_retries() > 0);
     match (deferred().next(), group.first()) {
@@ -247,7 +255,7 @@ fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], me
     let mut taken: Vec<(&Arc<Partition>, TakenSync)> =
         group.iter().filter_map(|partition| Some((partition, partition.take_sync(of)?))).collect();
     let Some((_, first)) = taken.first_mut() else { return };
-    // No record of a new log is acknowledged before the manifest lists that log.
+    // Records of a new log must not be acknowledged before the manifest lists that log.
     let directory = Arc::clone(&first.directory);
     let manifest = directory.manifest().unsynced();
     first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
@@ -258,7 +266,7 @@ fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], me
     if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
         directory.manifest().mark_synced(&appends);
     }
-    // Those whose names are to blame have failed alone.
+    // A path error fails only the partition that it concerns.
     let alone = failed.extract_if(.., |failed| is_of_a_name(&failed.error));
     alone.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
     if let Some(SyncFailed { work, error, .. }) = failed.first() {
@@ -270,7 +278,8 @@ fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], me
     }
     for (work, (partition, taken)) in taken.iter().enumerate() {
         if partition.is_offline() {
-            // It failed alone, or its directory went offline meanwhile: nobody else lets go who waits for this sync.
+            // The partition failed, or its directory went offline concurrently. Nothing else would
+            // release the waiters of this sync.
             partition.abandon();
         } else if deferred.contains(&work) {
             partition.defer_sync(taken);
@@ -280,13 +289,14 @@ fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], me
     }
 }
 
-/// The directory has another name since the topic was deleted, which ended every wait for the sync; or since the partition
-/// was moved, and with it everything that was to be synced.
+/// Returns true if the error only means that the partition directory was renamed: by a topic
+/// deletion, which released all waiters, or by a move, which synced everything.
 fn is_gone((partition, taken): &(&Arc<Partition>, TakenSync), error: &io::Error) -> bool {
     if error.kind() != io::ErrorKind::NotFound {
         return false;
     }
-    // A move gives the old directory another name before it says where the log is, both with the log locked.
+    // A move renames the old directory before it updates the partition's directory, both under the
+    // partition's lock.
     let _no_move = partition.lock();
     partition.is_retired() || !Arc::ptr_eq(&partition.directory(), &taken.directory)
 }

@@ -1,7 +1,8 @@
-//! Syncs the files of one group, several at a time.
+//! Fsyncs the files of one group in parallel.
 //!
-//! On one file system the syncs of many files share journal commits when they run together: 500 dirty files took 1.6 s one by
-//! one and 50 ms sixteen at a time. Helpers are started when a group first needs them and sleep otherwise.
+//! Concurrent fsyncs on one file system share journal commits: 500 dirty files took 1.6 s one at a
+//! time, and 50 ms sixteen at a time. Worker threads are started when a group first needs them, and
+//! sleep between groups.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,13 +13,13 @@ use parking_lot::{Condvar, Mutex};
 use crate::env::{File, FileSystem, is_no_room, spawn_thread};
 use crate::log::SyncWork;
 
-/// The helpers of one sync thread.
+/// The worker threads of one sync thread.
 #[derive(Debug)]
 pub(super) struct SyncPool {
     files: Arc<dyn FileSystem>,
     shared: Arc<Shared>,
     helpers: usize,
-    /// Syncs that run at the same time, the sync thread's own included.
+    /// The maximum number of concurrent fsyncs, including the sync thread's own.
     parallel_max: usize,
 }
 
@@ -37,13 +38,14 @@ struct PoolState {
     closing: bool,
 }
 
-/// A sync that failed.
+/// A failed fsync.
 #[derive(Debug)]
 pub(super) struct SyncFailed {
-    /// Which of the works it belongs to.
+    /// The index of the `SyncWork` that it belongs to.
     pub(super) work: usize,
     pub(super) error: io::Error,
-    /// A directory, for lack of a descriptor or disk space: no pages were dropped.
+    /// A directory fsync failed for lack of file descriptors or disk space, so no pages were
+    /// dropped.
     pub(super) is_retriable: bool,
 }
 
@@ -60,12 +62,12 @@ enum Synced {
 }
 
 impl SyncPool {
-    /// A pool without helpers yet.
+    /// Creates a pool without starting any thread.
     pub(super) fn new(files: Arc<dyn FileSystem>, parallel_max: usize) -> Self {
         Self { files, shared: Arc::default(), helpers: 0, parallel_max }
     }
 
-    /// Syncs everything in `works`; what failed. Returns when nothing is running any more.
+    /// Syncs everything in `works` and returns the failures. No fsync is still running on return.
     pub(super) fn sync_all<'a>(
         &mut self,
         works: impl Iterator<Item = &'a SyncWork>,
@@ -76,9 +78,11 @@ impl SyncPool {
             files.extend(work.files.iter().cloned().map(Synced::File).map(target));
             directories.extend(work.directories.iter().cloned().map(Synced::Directory).map(target));
         }
-        // Names after content: a crash in between must not leave a name for something half written.
+        // Sync files before directories: a crash in between must not leave a directory entry for a
+        // partly written file.
         let mut failed = self.sync_together(files);
-        // Those of all others: a work may fail alone, and what is durable of the rest must be found by its name.
+        // Still sync the directories of the other works: one may fail alone, and the durable files
+        // of the rest must be reachable.
         directories.retain(|target| failed.iter().all(|failed| failed.work != target.work));
         failed.extend(self.sync_together(directories));
         failed
@@ -105,7 +109,7 @@ impl SyncPool {
             let started =
                 spawn_thread("sync-helper", move || shared.help(files.as_ref(), WhenIdle::Sleep));
             if let Err(error) = started {
-                tracing::warn!(%error, "no thread for parallel syncs, going on with fewer");
+                tracing::warn!(%error, "failed to start a sync worker thread; continuing with fewer parallel syncs");
                 return;
             }
             self.helpers += 1;
@@ -122,9 +126,9 @@ impl Drop for SyncPool {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WhenIdle {
-    /// The sync thread itself.
+    /// Used by the sync thread itself.
     Return,
-    /// A helper.
+    /// Used by worker threads.
     Sleep,
 }
 
@@ -150,7 +154,7 @@ impl Shared {
         }
     }
 
-    /// Waits for the helpers' last syncs.
+    /// Waits for the workers' remaining fsyncs.
     fn finish(&self) -> Vec<SyncFailed> {
         let mut state = self.state.lock();
         while state.running > 0 {
@@ -163,7 +167,8 @@ impl Shared {
 impl Target {
     fn sync(&self, files: &dyn FileSystem) -> Result<(), SyncFailed> {
         let synced = match &self.what {
-            // Pages that could not be written stay cached as clean; no later run may trust them.
+            // Pages that could not be written stay in the page cache, marked clean. A later run
+            // must not trust them.
             Synced::File(file) => file.sync().inspect_err(|_| _ = file.drop_cache()),
             Synced::Directory(path) => files.sync_dir(path),
         };
@@ -183,12 +188,13 @@ mod tests {
     use crate::types::Offset;
 
     fn work(file: &Path, directory: &Path) -> SyncWork {
-        let file = Disk.open(file, OpenMode::ReadOnly).expect("it is there");
+        let file = Disk.open(file, OpenMode::ReadOnly).expect("the file exists");
         let directories = vec![directory.to_owned()];
         SyncWork { files: vec![file], directories, end: Offset::ZERO, sealed_to: Offset::ZERO }
     }
 
-    /// A device can't be synced; a directory that isn't there tells that it was to be.
+    /// A device file cannot be fsynced, and the error from a missing directory shows that its fsync
+    /// was attempted.
     #[test]
     fn names_are_synced_of_the_works_whose_files_are_and_of_no_other() {
         let directory = tempfile::tempdir().expect("a directory");

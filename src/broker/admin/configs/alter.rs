@@ -1,7 +1,8 @@
-//! IncrementalAlterConfigs and AlterConfigs: all or nothing for each resource, one append for all resources that passed.
+//! IncrementalAlterConfigs and AlterConfigs. Each resource is changed atomically, and all valid
+//! resources are written in one append to the metadata log.
 //!
-//! The checks, their order and their texts are those of Kafka's `ConfigAdminManager`, `ConfigurationControlManager` and
-//! `ControllerConfigurationValidator`.
+//! The checks, their order and their messages are those of Kafka's `ConfigAdminManager`,
+//! `ConfigurationControlManager` and `ControllerConfigurationValidator`.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -63,7 +64,7 @@ impl Admin<'_> {
         planned.into_iter().map(PlannedChange::outcome).collect()
     }
 
-    /// Puts changed configs in force. Only a change of the broker's concerns every topic.
+    /// Applies the changed configs. Only a change of the broker config affects all topics.
     fn apply_configs(&self, resources: &HashSet<ConfigResource>) {
         let image = self.metadata.image();
         let mut topics = Vec::new();
@@ -83,7 +84,8 @@ impl Admin<'_> {
     }
 }
 
-/// Kafka's tools expect such a config to be accepted, so the log has to say that it does nothing.
+/// Logs a warning for a config that has no effect. It cannot be rejected, because Kafka's tools
+/// expect it to be accepted.
 fn warn_if_ineffective(change: &ConfigChange) {
     let Some(value) = &change.value else { return };
     let row_of = match change.resource {
@@ -97,7 +99,7 @@ fn warn_if_ineffective(change: &ConfigChange) {
     }
 }
 
-/// A resource with the changes that it needs.
+/// A resource and the metadata changes that it needs.
 pub(super) struct PlannedChange {
     resource: ResourceName,
     pub(super) result: Result<Vec<ConfigChange>, AlterConfigError>,
@@ -111,7 +113,7 @@ impl PlannedChange {
     }
 }
 
-/// Checks changes against one image. Pure.
+/// Validates changes against one metadata image, without side effects.
 pub(super) struct Plan<'a> {
     pub(super) node: BrokerId,
     pub(super) image: &'a Image,
@@ -220,7 +222,7 @@ impl Plan<'_> {
     }
 }
 
-/// Client metrics are not collected: there is nothing to configure.
+/// Client metrics are not collected, so a subscription has no configs.
 fn subscription(name: &str, change: &KeyChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
     if name.is_empty() {
         return Err(AlterConfigError::SubscriptionWithoutName);
@@ -246,7 +248,7 @@ fn no_repetition<'a>(mut keys: impl Iterator<Item = &'a String>) -> Result<(), A
     }
 }
 
-/// What is wrong with a request whatever the resource.
+/// Runs the checks that apply to every resource type.
 fn check_form(change: &KeyChange) -> Result<(), AlterConfigError> {
     match change {
         KeyChange::Incremental(changes) => {
@@ -271,7 +273,7 @@ impl ConfigOperation {
     }
 }
 
-/// All overrides of a resource once it is changed.
+/// Returns all overrides of a resource after the change.
 fn after_change(
     present: &Overrides,
     change: &KeyChange,
@@ -299,7 +301,7 @@ fn after_change(
     Ok(after)
 }
 
-/// The value of one key once it is changed; `None` if it is no longer set.
+/// Returns the value of one key after the change, or `None` if it is no longer set.
 fn value_after(
     key: &str,
     operation: &ConfigOperation,
@@ -328,7 +330,8 @@ fn value_after(
     }
 }
 
-/// The records that lead from one set of overrides to another; what stays equal needs none.
+/// Returns the metadata records that turn one set of overrides into another. Unchanged keys need
+/// none.
 fn differences(
     resource: &ConfigResource,
     present: &BTreeMap<String, String>,

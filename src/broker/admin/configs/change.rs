@@ -7,58 +7,58 @@ use crate::config::{
 };
 use crate::types::{BrokerId, InvalidTopicName, TopicName};
 
-/// Resources to change.
+/// A request to alter the configs of resources.
 #[derive(Clone, Debug)]
 pub struct AlterConfigs {
-    /// In the order of the request.
+    /// The changes, in request order.
     pub resources: Vec<ResourceChange>,
-    /// Whether they are changed or only checked.
+    /// Whether to apply the changes or only validate them.
     pub mode: Mode,
 }
 
-/// What shall become of one resource.
+/// The change to one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceChange {
-    /// Which resource.
+    /// The resource.
     pub resource: ResourceName,
-    /// How.
+    /// The change to its keys.
     pub change: KeyChange,
 }
 
 /// How the keys of a resource change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyChange {
-    /// These keys change, the others stay.
+    /// Changes these keys and keeps the others (IncrementalAlterConfigs).
     Incremental(Vec<(String, ConfigOperation)>),
-    /// These become all overrides that there are. `None` is no value and refused.
+    /// Replaces all overrides with these (AlterConfigs). A null value is rejected.
     Replace(Vec<(String, Option<String>)>),
 }
 
-/// How one key changes. `None` is no value and refused.
+/// An operation on one key. A null value is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigOperation {
-    /// Gets this value.
+    /// Sets the value.
     Set(Option<String>),
-    /// Goes back to its default.
+    /// Removes the override.
     Delete,
-    /// A list gets these entries too.
+    /// Adds these entries to a list.
     Append(Option<String>),
-    /// A list loses these entries.
+    /// Removes these entries from a list.
     Subtract(Option<String>),
-    /// A number that is no operation.
+    /// An unknown operation code.
     Unknown(i8),
 }
 
-/// What became of one resource.
+/// The outcome for one resource.
 #[derive(Debug)]
 pub struct AlterConfigOutcome {
-    /// As in the request.
+    /// The resource, as named in the request.
     pub resource: ResourceName,
-    /// Changed, or why not.
+    /// The result of the change.
     pub result: Result<(), AlterConfigError>,
 }
 
-/// Why the configs of a resource do not change; the texts are Kafka's.
+/// Why the configs of a resource were not changed. The messages are Kafka's.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AlterConfigError {
     /// INVALID_REQUEST.
@@ -102,9 +102,9 @@ pub enum AlterConfigError {
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node}, but received {received}")]
     AnotherBroker {
-        /// This node.
+        /// The id of this node.
         node: BrokerId,
-        /// What was asked for.
+        /// The id in the request.
         received: String,
     },
     /// INVALID_CONFIG.
@@ -127,5 +127,5 @@ pub enum AlterConfigError {
     Storage(String),
 }
 
-/// Longest value, in bytes (Kafka writes its length in 15 bits).
+/// The maximum size of a value in bytes. Kafka stores the length in 15 bits.
 pub(super) const VALUE_BYTES_MAX: usize = 32_767;

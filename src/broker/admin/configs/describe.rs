@@ -1,4 +1,5 @@
-//! DescribeConfigs: what is in force, where it comes from and what else there would be (Kafka's `ConfigHelper`).
+//! DescribeConfigs: the effective values, their sources and their synonyms (Kafka's
+//! `ConfigHelper`).
 
 use super::BrokerConfigs;
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource};
@@ -7,22 +8,22 @@ use crate::config::{DescribedConfig, describe_broker, describe_cluster_default};
 use crate::metadata::{ConfigResource, Image};
 use crate::types::{BrokerId, InvalidTopicName, TopicName};
 
-/// One resource and the keys that are asked for.
+/// A resource and the keys to describe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceToDescribe {
-    /// Which resource.
+    /// The resource.
     pub resource: ResourceName,
-    /// Only these keys; `None` or an empty list for all of them.
+    /// The keys to return; `None` or an empty list selects all.
     pub keys: Option<Vec<String>>,
 }
 
-/// Why a resource cannot be described; the texts are Kafka's.
+/// Why a resource cannot be described. The messages are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DescribeConfigError {
     /// INVALID_TOPIC_EXCEPTION.
     #[error("Topic name is invalid: {0}")]
     InvalidTopicName(#[from] InvalidTopicName),
-    /// UNKNOWN_TOPIC_OR_PARTITION; Kafka sends no text.
+    /// UNKNOWN_TOPIC_OR_PARTITION; Kafka sends no message.
     #[error("there is no such topic")]
     UnknownTopic,
     /// INVALID_REQUEST.
@@ -31,9 +32,9 @@ pub enum DescribeConfigError {
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node} or empty string, but received {received}")]
     AnotherBroker {
-        /// This node.
+        /// The id of this node.
         node: BrokerId,
-        /// What was asked for.
+        /// The id in the request.
         received: String,
     },
     /// INVALID_REQUEST.
@@ -42,9 +43,9 @@ pub enum DescribeConfigError {
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node} but received {received}")]
     LoggersOfAnotherBroker {
-        /// This node.
+        /// The id of this node.
         node: BrokerId,
-        /// What was asked for.
+        /// The id in the request.
         received: String,
     },
     /// INVALID_REQUEST.

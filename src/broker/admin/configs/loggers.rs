@@ -36,7 +36,7 @@ pub(super) fn describe() -> Vec<DescribedConfig> {
     }]
 }
 
-/// The level that `change` asks for, if any.
+/// Returns the level that `change` requests, if any.
 pub(super) fn requested_level(change: &KeyChange) -> Result<Option<LevelFilter>, AlterConfigError> {
     match change {
         KeyChange::Incremental(operations) => operations

@@ -1,8 +1,10 @@
-//! Use cases on configs: describe, change key by key, replace.
+//! Config operations: `describe`, and `alter` with its request types in `change`. `resource`
+//! identifies what a config belongs to, and `loggers` exposes the log level.
 //!
-//! Overrides live in the metadata image; what they mean, and what is accepted, is the table of `config`. A change is checked
-//! together with the overrides that are there and then written in one append to the metadata log, under
-//! [`Broker::changes`](crate::broker::Broker). It blocks on that append and belongs on the blocking pool.
+//! Overrides are stored in the metadata image; the table in `crate::config` defines their meaning
+//! and valid values. A change is validated together with the existing overrides and written in one
+//! append to the metadata log, under [`Broker::changes`](crate::broker::Broker::changes). That
+//! append blocks, so changes must run on the blocking pool.
 
 mod alter;
 mod change;
@@ -26,7 +28,7 @@ use crate::config::{
 };
 use crate::metadata::{ConfigResource, Image};
 
-/// The broker's own settings at one image: what topics fall back on.
+/// The broker config as of one metadata image, which supplies the defaults of topics and groups.
 #[derive(Debug)]
 pub struct BrokerConfigs {
     settings: Arc<BrokerSettings>,
@@ -35,7 +37,7 @@ pub struct BrokerConfigs {
 }
 
 impl BrokerConfigs {
-    /// Those of a broker with these settings at `image`.
+    /// Combines the static config with the overrides in `image`.
     pub fn at(settings: &Arc<BrokerSettings>, image: &Image) -> Self {
         Self {
             settings: Arc::clone(settings),
@@ -44,17 +46,17 @@ impl BrokerConfigs {
         }
     }
 
-    /// As layers, the strongest first.
+    /// Returns the config layers, highest precedence first.
     pub fn layers(&self) -> Layers<'_> {
         self.settings.layers(&self.of_this_broker, &self.of_all_brokers)
     }
 
-    /// All configs of a topic with these overrides, by name.
+    /// Describes all configs of a topic with these overrides, ordered by name.
     pub fn of_topic(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
         describe_topic(self.layers(), overrides)
     }
 
-    /// All configs of a group with these overrides, by name.
+    /// Describes all configs of a group with these overrides, ordered by name.
     pub fn of_group(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribedConfig> {
         describe_group(self.layers(), overrides)
     }

@@ -1,25 +1,25 @@
-//! What a config can belong to, as requests name it.
+//! Config resources, as requests identify them.
 
 use crate::metadata::ConfigResource;
 use crate::types::{BrokerId, TopicName};
 
-/// Kind of a resource (Kafka's `ConfigResource.Type`).
+/// The type of a resource (Kafka's `ConfigResource.Type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ResourceType {
     /// A topic.
     Topic,
-    /// A broker, or with an empty name all of them.
+    /// One broker, or the cluster default if the name is empty.
     Broker,
-    /// Log levels of a broker.
+    /// The log levels of a broker.
     BrokerLogger,
-    /// A subscription to client metrics.
+    /// A client metrics subscription.
     ClientMetrics,
     /// A group.
     Group,
 }
 
 impl ResourceType {
-    /// The number on the wire.
+    /// Returns the protocol code.
     pub fn code(self) -> i8 {
         match self {
             Self::Topic => 2,
@@ -30,7 +30,7 @@ impl ResourceType {
         }
     }
 
-    /// From the number on the wire.
+    /// Parses a protocol code.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             2 => Some(Self::Topic),
@@ -43,23 +43,23 @@ impl ResourceType {
     }
 }
 
-/// A resource as a request names it; the name is not checked yet.
+/// A resource as a request identifies it. The name has not been validated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ResourceName {
-    /// What it is.
+    /// The resource type.
     pub kind: ResourceType,
-    /// Its name.
+    /// The resource name.
     pub name: String,
 }
 
-/// A name that does not point at this broker.
+/// Why a resource name does not identify this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NotThisBroker {
     NotANumber,
     AnotherBroker,
 }
 
-/// The broker resource that a name stands for: this broker, or with the empty name all of them.
+/// Resolves a broker resource name to this broker, or to the cluster default if it is empty.
 pub(super) fn broker_resource(node: BrokerId, name: &str) -> Result<ConfigResource, NotThisBroker> {
     if name.is_empty() {
         return Ok(ConfigResource::ClusterDefault);
@@ -71,7 +71,6 @@ pub(super) fn broker_resource(node: BrokerId, name: &str) -> Result<ConfigResour
     }
 }
 
-/// The topic resource of a legal name.
 pub(super) fn topic_resource(name: &TopicName) -> ConfigResource {
     ConfigResource::Topic(name.clone())
 }

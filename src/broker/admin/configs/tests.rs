@@ -1,5 +1,6 @@
-//! Changes of configs against images made by hand. What Kafka answers is recorded in `tests/golden/admin` and compared over the
-//! wire; here is what a recording cannot show: which records a change writes.
+//! Tests config changes against synthetic metadata images. Kafka's responses are recorded in
+//! `tests/golden/admin` and compared over the wire; these tests cover what a recording cannot show,
+//! namely the records that a change writes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::config::BrokerSettings;
 use crate::metadata::{ConfigResource, Image, Topic};
 use crate::types::{TopicName, Uuid};
 
-/// One topic `t` with these overrides.
+/// An image with one topic, `t`, that has these overrides.
 fn image(overrides: &[(&str, &str)]) -> Image {
     let name = TopicName::new("t").unwrap();
     let topic = Topic { id: Uuid::from_bytes([7; 16]), name: name.clone(), partitions: Vec::new() };

@@ -1,51 +1,53 @@
-//! Where replicas go. With one node there is one place; what remains are the checks of what a request asks for (Kafka's
+//! Validates manual replica assignments. With a single node there is no placement to compute
+//! (Kafka's
 //! `ReplicationControlManager.validateManualPartitionAssignment` and `StripedReplicaPlacer`).
 
 use crate::types::{BrokerId, PartitionIndex};
 
-/// Replicas of one partition as a request names them.
+/// The requested replicas of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// Which partition.
+    /// The partition index.
     pub partition: PartitionIndex,
-    /// Its replicas, the preferred leader first.
+    /// The replicas, with the preferred leader first.
     pub replicas: Vec<BrokerId>,
 }
 
-/// Why a manual assignment is refused (INVALID_REPLICA_ASSIGNMENT); the text is Kafka's.
+/// Why a manual assignment is rejected (INVALID_REPLICA_ASSIGNMENT). The messages are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAssignment {
-    /// No replica.
+    /// The replica list is empty.
     #[error("The manual partition assignment includes an empty replica list.")]
     Empty,
-    /// A broker that is not there.
+    /// The broker does not exist.
     #[error(
         "The manual partition assignment includes broker {0}, but no such broker is registered."
     )]
     UnknownBroker(BrokerId),
-    /// A broker twice.
+    /// A broker is listed twice.
     #[error("The manual partition assignment includes the broker {0} more than once.")]
     Repeated(BrokerId),
-    /// Partitions of one topic with different numbers of replicas.
+    /// The partitions of one topic have different numbers of replicas.
     #[error(
         "The manual partition assignment includes a partition with {found} replica(s), but this is not consistent with \
          previous partitions, which have {before} replica(s)."
     )]
     Uneven {
-        /// Of this partition.
+        /// The replica count of this partition.
         found: usize,
-        /// Of those before it.
+        /// The replica count of the previous partitions.
         before: usize,
     },
-    /// One partition twice.
+    /// A partition is listed twice.
     #[error("Found multiple manual partition assignments for partition {0}")]
     PartitionTwice(PartitionIndex),
-    /// Partitions that are not numbered 0, 1, 2, ...
+    /// The partition indexes are not consecutive from 0.
     #[error("partitions should be a consecutive 0-based integer sequence")]
     Gap,
 }
 
-/// Checks the replicas of one partition; `before` is the number of replicas of the partitions before it, if any.
+/// Validates the replicas of one partition. `before` is the replica count of the previous
+/// partitions, if any.
 pub(super) fn check_replicas(
     node: BrokerId,
     replicas: &[BrokerId],
@@ -72,7 +74,7 @@ pub(super) fn check_replicas(
     }
 }
 
-/// The replicas of each partition, by index, from a request that names them all.
+/// Validates a complete assignment, and returns the replicas of each partition by index.
 pub(super) fn by_index(
     node: BrokerId,
     assignments: &[Assignment],
@@ -86,7 +88,7 @@ pub(super) fn by_index(
         match usize::try_from(assignment.partition.get()).ok().and_then(|at| placed.get_mut(at)) {
             Some(Some(_)) => return Err(InvalidAssignment::PartitionTwice(assignment.partition)),
             Some(slot) => *slot = Some(assignment.replicas.clone()),
-            // An index beyond the number of entries leaves a hole below it.
+            // An index beyond the number of entries leaves a gap below it.
             None => gap = true,
         }
     }

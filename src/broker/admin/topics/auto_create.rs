@@ -1,4 +1,4 @@
-//! Topics that come into being because a client asks for them (`auto.create.topics.enable`).
+//! Automatic topic creation on first use (`auto.create.topics.enable`).
 
 use super::create::{self, CreateTopicError, CreationRules, TopicSpec};
 use super::internal;
@@ -6,12 +6,12 @@ use crate::broker::admin::Admin;
 use crate::metadata::Image;
 use crate::types::TopicName;
 
-/// A topic that could not be made on first use.
+/// A topic that could not be created automatically.
 #[derive(Debug)]
 pub struct NotCreated {
-    /// The name that was asked for.
+    /// The requested name.
     pub name: String,
-    /// Why.
+    /// The cause.
     pub error: CreateTopicError,
 }
 
@@ -40,7 +40,8 @@ impl Admin<'_> {
         outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
     }
 
-    /// Makes an internal topic if it is not there yet, whatever the settings say of auto-creation. Blocks.
+    /// Creates an internal topic if it does not exist, even if automatic creation is disabled.
+    /// Blocks.
     pub(in crate::broker) fn create_internal_topic(
         &self,
         name: &'static str,

@@ -1,4 +1,5 @@
-//! CreateTopics: checks of one topic after the other, then one append for all that passed.
+//! CreateTopics: validates each topic, then creates all valid ones in one append to the metadata
+//! log.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -14,32 +15,32 @@ use crate::config::{
 use crate::metadata::{CollisionIndex, Image, MetadataError, NewTopic};
 use crate::types::{BrokerId, InvalidTopicName, TopicId, TopicName};
 
-/// Topics to create.
+/// A request to create topics.
 #[derive(Clone, Debug)]
 pub struct CreateTopics {
-    /// In the order of the request.
+    /// The topics, in request order.
     pub topics: Vec<TopicSpec>,
-    /// Whether they are created or only checked.
+    /// Whether to create the topics or only validate them.
     pub mode: Mode,
 }
 
 /// One topic as the client describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicSpec {
-    /// Its name, not checked yet.
+    /// The name, not yet validated.
     pub name: String,
-    /// Number of partitions; -1 for the broker's default.
+    /// The number of partitions, or -1 for the broker's default.
     pub partitions: i32,
-    /// Number of replicas; -1 for the broker's default.
+    /// The number of replicas, or -1 for the broker's default.
     pub replication_factor: i16,
-    /// Replicas of each partition; if there are any, both numbers must be -1.
+    /// A manual replica assignment. If it is not empty, both numbers must be -1.
     pub assignments: Vec<Assignment>,
-    /// Overrides; the last one of a key counts.
+    /// The config overrides. The last value of a key wins.
     pub configs: Vec<(String, Option<String>)>,
 }
 
 impl TopicSpec {
-    /// A topic with the broker's defaults.
+    /// Describes a topic with the broker's defaults.
     pub fn with_defaults(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -51,46 +52,46 @@ impl TopicSpec {
     }
 }
 
-/// A topic that was created, or would have been.
+/// A topic that was created, or would have been in validate-only mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; a random one if nothing was created.
+    /// The topic id; random in validate-only mode.
     pub id: TopicId,
-    /// Number of partitions.
+    /// The number of partitions.
     pub partitions: i32,
-    /// Number of replicas of each.
+    /// The number of replicas per partition.
     pub replication_factor: i16,
-    /// What is set on it; the rest of its configs is the broker's.
+    /// The config overrides. All other configs come from the broker.
     pub overrides: BTreeMap<String, String>,
 }
 
-/// What became of one topic.
+/// The outcome for one topic.
 #[derive(Debug)]
 pub struct CreateTopicOutcome {
-    /// As in the request.
+    /// The name in the request.
     pub name: String,
-    /// Created, or why not.
+    /// The created topic, or the error.
     pub result: Result<CreatedTopic, CreateTopicError>,
 }
 
-/// Why a topic is not created; the texts are Kafka's.
+/// Why a topic was not created. The messages are Kafka's.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CreateTopicError {
-    /// INVALID_REQUEST: the request names it twice.
+    /// INVALID_REQUEST: the request lists the topic twice.
     #[error("Duplicate topic name.")]
     Duplicate,
-    /// INVALID_REQUEST: the name of the metadata log.
+    /// INVALID_REQUEST: the name is that of the metadata log.
     #[error("Creation of internal topic {CLUSTER_METADATA} is prohibited.")]
     Prohibited,
     /// INVALID_TOPIC_EXCEPTION.
     #[error("Topic name is invalid: {0}")]
     InvalidName(#[from] InvalidTopicName),
-    /// INVALID_TOPIC_EXCEPTION: the metric names of both would be equal.
+    /// INVALID_TOPIC_EXCEPTION: the two topics would have the same metric names.
     #[error("Topic '{name}' collides with existing topic: {existing}")]
     Collides {
         /// The new name.
         name: TopicName,
-        /// The one that is there.
+        /// The name of the existing topic.
         existing: TopicName,
     },
     /// TOPIC_ALREADY_EXISTS.
@@ -179,7 +180,7 @@ impl Admin<'_> {
         let ids = if new.is_empty() { Vec::new() } else { self.metadata.create_topics(new) };
         let mut ids = ids.into_iter();
         let mut settle = |topic: PlannedTopic| -> Result<Laid, CreateTopicError> {
-            let id = ids.next().expect("the store answers one result per topic")?;
+            let id = ids.next().expect("the store returns one result per topic")?;
             for warning in ineffective_overrides(&topic.configs, table::topic) {
                 tracing::warn!(topic = %topic.name, "topic config {warning}");
             }
@@ -194,7 +195,7 @@ impl Admin<'_> {
     }
 }
 
-/// What a plan goes by.
+/// The inputs against which new topics are validated.
 #[derive(Debug)]
 pub(super) struct CreationRules<'a> {
     node: BrokerId,
@@ -206,7 +207,7 @@ pub(super) struct CreationRules<'a> {
 }
 
 impl<'a> CreationRules<'a> {
-    /// Those of a broker with these settings at this image.
+    /// Builds the rules from the broker config and a metadata image.
     pub(super) fn of(
         settings: &Arc<BrokerSettings>,
         image: &'a Image,
@@ -223,7 +224,7 @@ impl<'a> CreationRules<'a> {
     }
 }
 
-/// A topic and whether it can be created.
+/// A requested topic and the result of validating it.
 #[derive(Debug)]
 pub(super) struct Planned {
     pub(super) name: String,
@@ -239,7 +240,7 @@ pub(super) struct PlannedTopic {
     configs: BTreeMap<String, String>,
 }
 
-/// A topic with the id that it got.
+/// A validated topic and its assigned id.
 pub(super) struct Laid {
     id: TopicId,
     topic: PlannedTopic,
@@ -265,13 +266,13 @@ impl PlannedTopic {
         }
     }
 
-    /// Records that it takes in the metadata log.
+    /// Returns the number of records that it needs in the metadata log.
     fn records(&self) -> usize {
         1 + self.partitions.len() + self.configs.len()
     }
 }
 
-/// Checks all topics of a request. Pure.
+/// Validates all topics of a request, without side effects.
 pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<Planned> {
     let (unique, repeated) = without_repetitions(specs);
     let asked: usize = unique.iter().map(|spec| partitions_asked(rules, spec)).sum();
@@ -290,7 +291,7 @@ pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<Plan
     within_batch(unique.into_iter().map(check).collect())
 }
 
-/// The first topic of each name, and the names that come more than once.
+/// Returns the first topic of each name, and the names that occur more than once.
 fn without_repetitions(specs: Vec<TopicSpec>) -> (Vec<TopicSpec>, HashSet<String>) {
     let mut seen = HashSet::new();
     let mut repeated = HashSet::new();
@@ -313,7 +314,7 @@ fn partitions_asked(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
     usize::try_from(count).unwrap_or(0)
 }
 
-/// Refuses all of a request whose topics together are too many records.
+/// Rejects all topics of a request if together they need too many metadata records.
 fn within_batch(mut planned: Vec<Planned>) -> Vec<Planned> {
     let records: usize =
         planned.iter().filter_map(|p| p.result.as_ref().ok()).map(PlannedTopic::records).sum();
@@ -339,7 +340,7 @@ fn plan_one(rules: &CreationRules<'_>, spec: &TopicSpec) -> Result<PlannedTopic,
     Ok(PlannedTopic { name, partitions, replication_factor, configs })
 }
 
-/// The overrides of a topic; null is no value for one.
+/// Collects the config overrides of a topic, rejecting null values.
 fn overrides(
     configs: &[(String, Option<String>)],
 ) -> Result<BTreeMap<String, String>, CreateTopicError> {
@@ -352,7 +353,7 @@ fn overrides(
     Ok(given.collect())
 }
 
-/// The replicas of each partition and their number.
+/// Returns the replicas of each partition, and the replication factor.
 fn place(
     rules: &CreationRules<'_>,
     spec: &TopicSpec,

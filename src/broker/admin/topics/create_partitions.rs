@@ -1,4 +1,4 @@
-//! CreatePartitions: more partitions for topics that are there. They never get fewer.
+//! CreatePartitions: adds partitions to existing topics. The partition count never decreases.
 
 use std::collections::HashSet;
 
@@ -8,42 +8,42 @@ use crate::broker::admin::Admin;
 use crate::metadata::{Image, MetadataError, Topic};
 use crate::types::{BrokerId, PartitionIndex, TopicId};
 
-/// Topics to grow.
+/// A request to add partitions to topics.
 #[derive(Clone, Debug)]
 pub struct CreatePartitions {
-    /// In the order of the request.
+    /// The topics, in request order.
     pub topics: Vec<TopicGrowth>,
-    /// Whether they grow or are only checked.
+    /// Whether to add the partitions or only validate the request.
     pub mode: Mode,
 }
 
-/// One topic and the size that it shall have.
+/// A topic and its requested partition count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicGrowth {
-    /// Its name.
+    /// The topic name.
     pub name: String,
-    /// Number of partitions after growing.
+    /// The total number of partitions afterwards.
     pub count: i32,
-    /// Replicas of each new partition, in order; `None` leaves them to the broker.
+    /// The replicas of each new partition, in order; `None` lets the broker assign them.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// What became of one topic.
+/// The outcome for one topic.
 #[derive(Debug)]
 pub struct GrowTopicOutcome {
-    /// As in the request.
+    /// The name in the request.
     pub name: String,
-    /// Grown, or why not.
+    /// The result of adding the partitions.
     pub result: Result<(), GrowTopicError>,
 }
 
-/// Why a topic does not grow; the texts are Kafka's.
+/// Why no partitions were added to a topic. The messages are Kafka's.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum GrowTopicError {
     /// INVALID_REQUEST.
     #[error("Duplicate topic name.")]
     Duplicate,
-    /// UNKNOWN_TOPIC_OR_PARTITION; Kafka sends no text.
+    /// UNKNOWN_TOPIC_OR_PARTITION; Kafka sends no message.
     #[error("there is no such topic")]
     UnknownTopic,
     /// INVALID_PARTITIONS.
@@ -56,9 +56,9 @@ pub enum GrowTopicError {
     FewerPartitions {
         /// The topic.
         name: String,
-        /// Partitions that it has.
+        /// The current partition count.
         present: usize,
-        /// Partitions asked for.
+        /// The requested partition count.
         count: i32,
     },
     /// INVALID_REPLICA_ASSIGNMENT.
@@ -66,9 +66,9 @@ pub enum GrowTopicError {
         "Attempted to add {additional} additional partition(s), but only {assignments} assignment(s) were specified."
     )]
     AssignmentCount {
-        /// Partitions to add.
+        /// The number of partitions to add.
         additional: usize,
-        /// Assignments given.
+        /// The number of assignments in the request.
         assignments: usize,
     },
     /// INVALID_REPLICA_ASSIGNMENT.
@@ -124,7 +124,7 @@ pub(super) struct Growth {
     added: Vec<Vec<BrokerId>>,
 }
 
-/// Checks all topics of a request. Pure.
+/// Validates all topics of a request, without side effects.
 pub(super) fn plan(
     image: &Image,
     node: BrokerId,
@@ -151,7 +151,7 @@ pub(super) fn plan(
     unique.into_iter().map(check).collect()
 }
 
-/// Partitions that a topic would get; none for one that is not there.
+/// Returns the number of partitions that a topic would gain, or 0 if it does not exist.
 fn additional(image: &Image, growth: &TopicGrowth) -> usize {
     let Some(topic) = image.topic(&growth.name) else { return 0 };
     usize::try_from(growth.count).unwrap_or(0).saturating_sub(topic.partitions.len())

@@ -1,4 +1,4 @@
-//! DeleteTopics: by name or by id, one append for all.
+//! DeleteTopics: deletes topics by name or by id, in one append to the metadata log.
 
 use std::collections::HashSet;
 
@@ -6,27 +6,27 @@ use crate::broker::admin::Admin;
 use crate::metadata::{Image, MetadataError, TopicRef};
 use crate::types::{TopicId, TopicName, Uuid};
 
-/// A topic as a request points at it: by name or by id, never by both.
+/// A topic to delete, identified by either its name or its id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopicToDelete {
-    /// By name; the id must be zero.
+    /// The name. If it is set, the id must be zero.
     pub name: Option<String>,
-    /// By id; the name must be missing.
+    /// The id. If it is not zero, the name must be `None`.
     pub id: TopicId,
 }
 
-/// What became of one topic.
+/// The outcome for one topic.
 #[derive(Debug)]
 pub struct DeleteTopicOutcome {
-    /// Its name, where it is known.
+    /// The name, if known.
     pub name: Option<String>,
-    /// Its id, where it is known.
+    /// The id, or zero if unknown.
     pub id: TopicId,
-    /// Deleted, or why not.
+    /// The result of the deletion.
     pub result: Result<(), DeleteTopicError>,
 }
 
-/// Why a topic is not deleted; the texts are Kafka's.
+/// Why a topic was not deleted. The messages are Kafka's.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DeleteTopicError {
     /// TOPIC_DELETION_DISABLED; INVALID_REQUEST before version 3.
@@ -44,7 +44,7 @@ pub enum DeleteTopicError {
     /// INVALID_REQUEST.
     #[error("Duplicate topic id.")]
     DuplicateId,
-    /// INVALID_REQUEST: once by name and once by id.
+    /// INVALID_REQUEST: the request lists the topic once by name and once by id.
     #[error("The provided topic name maps to an ID that was already supplied.")]
     NameAndIdOfOne,
     /// UNKNOWN_TOPIC_OR_PARTITION.
@@ -105,7 +105,8 @@ fn disabled(topic: TopicToDelete) -> DeleteTopicOutcome {
     DeleteTopicOutcome { name: topic.name, id: topic.id, result: Err(DeleteTopicError::Disabled) }
 }
 
-/// Decides what can be deleted (Kafka's `ControllerApis.deleteTopics`). Pure.
+/// Determines which topics can be deleted, without side effects (Kafka's
+/// `ControllerApis.deleteTopics`).
 pub(super) fn plan(image: &Image, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
     let repeated = Repetitions::of(&topics, image);
     let mut told = HashSet::new();
@@ -127,11 +128,11 @@ fn outcome(
     DeleteTopicOutcome { name, id, result }
 }
 
-/// What a request points at more than once.
+/// The topics that a request lists more than once.
 struct Repetitions {
     names: HashSet<String>,
     ids: HashSet<TopicId>,
-    /// Topics that are pointed at by name and by id.
+    /// Topics that are listed both by name and by id.
     both_ways: HashSet<TopicId>,
 }
 
@@ -160,7 +161,7 @@ impl Repetitions {
         }
     }
 
-    /// `None` for an id whose topic is answered under its name.
+    /// Returns `None` for an id whose topic gets its result under its name.
     fn judge_id(&self, image: &Image, id: TopicId) -> Option<DeleteTopicOutcome> {
         if self.ids.contains(&id) {
             return Some(outcome(None, id, Err(DeleteTopicError::DuplicateId)));

@@ -1,20 +1,21 @@
-//! The topics that the broker keeps for itself.
+//! The partition counts and configs of the internal topics.
 //!
-//! Partition counts and configs are those of Kafka's `GroupCoordinatorService.groupMetadataTopicConfigs` and its siblings for
-//! transactions and share groups. One node holds one replica whatever the settings ask for.
+//! They follow Kafka's `GroupCoordinatorService.groupMetadataTopicConfigs` and its counterparts for
+//! transactions and share groups. A single node holds one replica, whatever replication factor is
+//! configured.
 
 use super::TopicSpec;
 use crate::broker::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::config::{BrokerSettings, Layers, Value, table};
 
-/// A topic whose records are state of the broker (Kafka's `Topic.INTERNAL_TOPICS`).
+/// A topic that stores coordinator state (Kafka's `Topic.INTERNAL_TOPICS`).
 struct InternalTopic {
     name: &'static str,
-    /// Broker setting with its number of partitions.
+    /// The broker config that sets its number of partitions.
     partitions: &'static str,
-    /// Broker setting with the size of its segments.
+    /// The broker config that sets its segment size.
     segment_bytes: &'static str,
-    /// Its other configs.
+    /// Its fixed configs.
     configs: &'static [(&'static str, &'static str)],
 }
 
@@ -49,7 +50,7 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
     },
 ];
 
-/// How an internal topic is created; `None` for every other name.
+/// Returns how to create an internal topic, or `None` for any other name.
 pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
     let internal = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
     let owned = |&(key, value): &(&str, &str)| (key.to_owned(), Some(value.to_owned()));
@@ -64,11 +65,12 @@ pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
     })
 }
 
-/// A setting that is given at start or has its default.
+/// Returns the static value of a numeric broker config, or its default.
 fn number(settings: &BrokerSettings, key: &str) -> i64 {
-    let setting = table::broker(key).expect("settings of internal topics are rows of the table");
+    let setting =
+        table::broker(key).expect("the configs of internal topics are in the config table");
     match Layers::of_statics(&settings.statics).value(setting) {
         Some(Value::Number(number)) => number,
-        other => unreachable!("{key} is no number with a default: {other:?}"),
+        other => unreachable!("{key} must be a number with a default: {other:?}"),
     }
 }

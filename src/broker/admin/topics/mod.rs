@@ -1,10 +1,13 @@
-//! Use cases on topics: create, delete, grow, and creation on first use.
+//! Topic operations: `create`, `delete`, `create_partitions` and `auto_create`. `assignment`
+//! validates replica assignments, and `internal` defines the internal topics.
 //!
-//! Every change is checked against the newest image and then written in one append to the metadata log; both happen under
-//! [`Broker::changes`](crate::broker::Broker), so that what was checked is what is changed. All of it blocks on that append and
-//! belongs on the blocking pool.
+//! Every change is validated against the current metadata image and then written in one append to
+//! the metadata log. Both happen under [`Broker::changes`](crate::broker::Broker::changes), so the
+//! image cannot change in between. The append blocks, so these operations must run on the blocking
+//! pool.
 //!
-//! The checks, their order and their texts are those of Kafka's `ControllerApis` and `ReplicationControlManager`.
+//! The checks, their order and their messages are those of Kafka's `ControllerApis` and
+//! `ReplicationControlManager`.
 
 mod assignment;
 mod auto_create;
@@ -26,6 +29,7 @@ pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
 pub use super::Mode;
 pub use crate::broker::internal_topics::is_internal;
 
-/// Most partitions that one request may create, and most records that it may write (Kafka's `MAX_PARTITIONS_PER_BATCH` and
-/// `MAX_RECORDS_PER_USER_OP`). A request that asks for more is refused as a whole with POLICY_VIOLATION.
+/// The most partitions that one request may create, and the most metadata records that it may write
+/// (Kafka's `MAX_PARTITIONS_PER_BATCH` and `MAX_RECORDS_PER_USER_OP`). A larger request is rejected
+/// as a whole with POLICY_VIOLATION.
 pub const BATCH_RECORDS_MAX: usize = 10_000;

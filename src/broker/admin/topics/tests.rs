@@ -1,5 +1,5 @@
-//! The checks of topics against images made by hand. What Kafka answers is recorded in `tests/golden/admin` and compared over the
-//! wire; here is what a recording cannot show.
+//! Tests topic validation against synthetic metadata images. Kafka's responses are recorded in
+//! `tests/golden/admin` and compared over the wire; these tests cover what a recording cannot show.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn id(number: u8) -> TopicId {
     Uuid::from_bytes([number; 16])
 }
 
-/// Topics with one partition each; the first one has id 1, the next 2, and so on.
+/// An image whose topics have one partition each, and the ids 1, 2 and so on.
 fn image(names: &[&str]) -> Image {
     let topic = |(name, number): (&&str, u8)| {
         let name = TopicName::new(name).unwrap();

@@ -1,11 +1,14 @@
-//! Cleaning of compacted logs, on threads of its own.
+//! The log cleaner (Kafka's `LogCleaner`): compacts logs on dedicated threads.
 //!
-//! A partition is looked at when something may have become dirty: a segment was sealed, a transaction ended or a sync was done
-//! that it waited for, a lag has ended, its settings changed, it was opened. It then stands in the queue until a thread has looked;
-//! of those that are due the dirtiest is cleaned first. A partition that nobody writes to is in no queue.
+//! A partition is queued for a check when it may have become dirty: a segment was rolled, a
+//! transaction or sync that blocked cleaning has completed, a compaction lag has expired, its
+//! config changed, or it was opened. Of the queued logs that are due, the dirtiest is cleaned first
+//! (`selection`). A partition without writes is not queued.
 //!
-//! A thread holds the partition's cleaning lock for the whole of a round, and the appender's for the renames at the end of
-//! each group of segments alone. What fails is marked uncleanable until the next start and says so; the other partitions go on.
+//! A `worker` thread holds the partition's cleaning lock for a whole round, and the partition's
+//! lock only for the renames after each group of segments. `throttler` limits its I/O. A log whose
+//! cleaning fails is reported and marked uncleanable until the next restart; other logs are not
+//! affected.
 
 mod selection;
 mod throttler;
@@ -22,7 +25,7 @@ use self::worker::Worker;
 use crate::broker::partition::Partition;
 use crate::env::spawn_thread;
 
-/// Partitions to be looked at, and the threads that look.
+/// The cleaner threads and their queue.
 #[derive(Debug)]
 pub struct Cleaner {
     queue: Arc<CleaningQueue>,
@@ -30,7 +33,7 @@ pub struct Cleaner {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// Partitions to be looked at.
+/// The partitions waiting for a check.
 #[derive(Debug, Default)]
 struct CleaningQueue {
     state: Mutex<QueueState>,
@@ -39,16 +42,16 @@ struct CleaningQueue {
 
 #[derive(Debug, Default)]
 struct QueueState {
-    /// Each at most a few times; looking twice does no harm.
+    /// May contain a few duplicates, which are harmless.
     candidates: Vec<Arc<Partition>>,
-    /// Threads that there are, and that there are to be.
+    /// The current number of threads; `threads_wanted` is the configured number.
     threads: usize,
     threads_wanted: usize,
     closing: bool,
 }
 
 impl Cleaner {
-    /// Starts `log.cleaner.threads` threads, none if `log.cleaner.enable` is off.
+    /// Starts `log.cleaner.threads` threads, or none if `log.cleaner.enable` is false.
     pub(super) fn start(tools: CleaningTools) -> io::Result<Self> {
         let settings = tools.settings();
         let cleaner =
@@ -61,8 +64,8 @@ impl Cleaner {
         Ok(cleaner)
     }
 
-    /// Starts threads, or lets some end after the log that they are cleaning, so that there are `wanted` (Kafka's
-    /// `LogCleaner.reconfigure`).
+    /// Adjusts the number of threads to `wanted`. Surplus threads exit after their current log
+    /// (Kafka's `LogCleaner.reconfigure`).
     pub(super) fn set_threads(&self, wanted: usize) -> io::Result<()> {
         let mut threads = self.threads.lock();
         threads.retain(|thread| !thread.is_finished());
@@ -79,29 +82,29 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Lets a thread look at a partition soon.
+    /// Queues a partition for a check.
     pub fn add(&self, partition: Arc<Partition>) {
         self.queue.add([partition]);
     }
 
-    /// Lets the threads end: within a batch or two, without waiting for them.
+    /// Tells the threads to exit, which they do within a batch or two. Does not wait for them.
     pub fn end(&self) {
         self.queue.end();
     }
 
-    /// Ends the threads. Blocks until what they were cleaning is left in order.
+    /// Stops and joins the threads, which leave their current logs consistent. Blocks.
     pub fn close(&self) {
         self.end();
         for thread in std::mem::take(&mut *self.threads.lock()) {
             if thread.join().is_err() {
-                tracing::error!("a cleaner thread had panicked");
+                tracing::error!("a log cleaner thread panicked before shutdown");
             }
         }
     }
 }
 
 impl Drop for Cleaner {
-    /// Without a close before it: the threads must not stay.
+    /// Stops the threads if `close` was not called.
     fn drop(&mut self) {
         self.end();
     }
@@ -127,7 +130,8 @@ impl CleaningQueue {
         self.state.lock().closing
     }
 
-    /// How many threads are to be started, counted as if they were there.
+    /// Sets the target number of threads. Returns how many must be started, and counts them as
+    /// running.
     fn want_threads(&self, wanted: usize) -> usize {
         let mut state = self.state.lock();
         if state.closing {
@@ -136,17 +140,17 @@ impl CleaningQueue {
         let missing = wanted.saturating_sub(state.threads);
         state.threads += missing;
         state.threads_wanted = wanted;
-        // Those that are too many end, unless they clean just now.
+        // Wake the idle threads so that surplus ones exit.
         self.changed.notify_all();
         missing
     }
 
-    /// A thread that was counted could not be started.
+    /// Records that a counted thread failed to start.
     fn thread_missing(&self) {
         self.state.lock().threads -= 1;
     }
 
-    /// Everything that is listed, once there is something; `None` when the thread is to end.
+    /// Waits for queued partitions and takes all of them. Returns `None` if the thread must exit.
     fn take_all(&self) -> Option<Vec<Arc<Partition>>> {
         let mut state = self.state.lock();
         loop {
@@ -155,7 +159,7 @@ impl CleaningQueue {
             }
             if state.threads > state.threads_wanted {
                 state.threads -= 1;
-                // What woke this thread may have been meant for one that stays.
+                // Pass the notification on, because it may have been meant for a thread that stays.
                 self.changed.notify_one();
                 return None;
             }
@@ -166,7 +170,7 @@ impl CleaningQueue {
         }
     }
 
-    /// Waits for `time`, or until the queue is closed: true then.
+    /// Waits for `timeout`. Returns true as soon as the queue is closing.
     fn wait_closing(&self, time: std::time::Duration) -> bool {
         let mut state = self.state.lock();
         self.changed.wait_while_for(&mut state, |state| !state.closing, time);
@@ -191,11 +195,14 @@ mod tests {
         let first = start(queue.want_threads(3));
         assert_eq!(first.len(), 3);
         assert_eq!(queue.want_threads(0), 0);
-        assert!(first.into_iter().all(|thread| thread.join().expect("no panic")), "they end");
+        assert!(
+            first.into_iter().all(|thread| thread.join().expect("no panic")),
+            "surplus threads exit"
+        );
         let second = start(queue.want_threads(2));
-        assert_eq!(second.len(), 2, "others come in their place");
+        assert_eq!(second.len(), 2, "new threads replace them");
         queue.end();
         assert!(second.into_iter().all(|thread| thread.join().expect("no panic")));
-        assert_eq!(queue.want_threads(5), 0, "nothing is started at a stop");
+        assert_eq!(queue.want_threads(5), 0, "no thread starts during shutdown");
     }
 }

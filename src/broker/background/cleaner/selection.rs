@@ -1,10 +1,10 @@
-//! Which log to clean next: of those that are due one that is overdue, else the dirtiest. Pure.
+//! Selects the log to clean next: overdue logs come first, then the highest dirty ratio.
 
 use std::cmp::Ordering;
 
 use crate::log::compaction::Assessment;
 
-/// Number of the log to clean first.
+/// Returns the index of the log to clean first.
 pub(super) fn first(assessments: &[Assessment]) -> Option<usize> {
     let numbered = assessments.iter().enumerate();
     numbered.max_by(|(_, a), (_, b)| urgency(a, b)).map(|(number, _)| number)

@@ -1,7 +1,9 @@
-//! How fast a round goes (`log.cleaner.io.max.bytes.per.second`), whether it goes on, and how far it is.
+//! Throttles a cleaning round (`log.cleaner.io.max.bytes.per.second`), stops it when necessary, and
+//! reports its progress.
 //!
-//! A sync is three or four requests to the disk, one after the other, and each may stand behind one of the cleaner's. So a step that
-//! has waited for the disk lets the sync in flight end before the next one begins.
+//! An fsync issues three or four sequential disk requests, each of which may queue after one of the
+//! cleaner's. So after a slice of work that blocked on the disk, the cleaner lets the sync in
+//! flight finish before it continues.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,21 +19,23 @@ use crate::env::{Clock, give_way, voluntary_switches};
 use crate::log::compaction::{Pace, Stop};
 use crate::observe::Gauge;
 
-/// Bytes between two looks at clock and state: some tens of microseconds of work.
+/// The size of a work slice: the bytes between checks of the clock and the stop conditions. A slice
+/// takes some tens of microseconds.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// Time that has passed counts up to this much: the work itself, and waits that took longer than asked. Without it the cleaner stays
-/// a third below its rate.
+/// Elapsed time up to this limit counts towards the next delay, which covers the work itself and
+/// sleeps that overshoot. Without it the cleaner runs a third below its configured rate.
 const CREDIT: Duration = Duration::from_millis(5);
 
-/// A step waits for a sync at most so many times as long as it took: beside endless syncs the cleaner keeps a quarter of the time.
+/// A slice waits for a sync for at most this multiple of its own duration, so that the cleaner
+/// keeps a quarter of the time under continuous syncs.
 const PATIENCE: u32 = 3;
 
-/// A rate that all threads share.
+/// A rate limiter shared by all cleaner threads.
 #[derive(Debug)]
 pub(super) struct Throttle {
     clock: Arc<dyn Clock>,
-    /// When the bytes so far may have been moved.
+    /// The time at which the bytes charged so far are within the rate.
     paid_to: Mutex<Duration>,
 }
 
@@ -40,10 +44,10 @@ impl Throttle {
         Self { clock, paid_to: Mutex::default() }
     }
 
-    /// How long to wait after `bytes` at this rate.
+    /// Charges `bytes`, and returns how long to wait to stay within the rate.
     fn charge(&self, bytes: u64, bytes_per_second: f64) -> Duration {
         let cost = bytes as f64 / bytes_per_second;
-        // Not a number or below zero for a rate that makes no sense: then there is none.
+        // An invalid rate gives NaN or a negative cost, and disables throttling.
         let cost = Duration::try_from_secs_f64(cost).unwrap_or(Duration::ZERO);
         let now = self.clock.monotonic();
         let mut paid_to = self.paid_to.lock();
@@ -52,7 +56,7 @@ impl Throttle {
     }
 }
 
-/// The pace of one round.
+/// Throttles one cleaning round.
 #[derive(Debug)]
 pub(super) struct RoundPace<'p> {
     pub(super) queue: &'p CleaningQueue,
@@ -60,12 +64,12 @@ pub(super) struct RoundPace<'p> {
     pub(super) sync_threads: &'p SyncThreads,
     pub(super) throttle: &'p Throttle,
     pub(super) bytes_per_second: f64,
-    /// Nobody else takes this lock; it is here because a pace is shared.
+    /// Never contended. The lock exists only because the trait takes `&self`.
     pub(super) slice: Mutex<WorkSlice>,
     pub(super) left: BytesLeft<'p>,
 }
 
-/// The work of this thread since the last look.
+/// The work that this thread has done since the last check.
 #[derive(Debug)]
 pub(super) struct WorkSlice {
     moved_bytes: u64,
@@ -78,13 +82,14 @@ impl WorkSlice {
         Self { moved_bytes: 0, probe }
     }
 
-    /// How long it may wait for a sync; `None` if the page cache has served it, and it was in nobody's way.
+    /// Returns how long to wait for a sync in flight, or `None` if the slice was served from the
+    /// page cache and so delayed no sync.
     fn patience(&self, now: Duration, switches: u64) -> Option<Duration> {
         self.probe.has_blocked(|| switches).then(|| self.probe.elapsed(now) * PATIENCE)
     }
 }
 
-/// What a round still has to read, as part of a gauge; nothing once it is over.
+/// A round's contribution to the gauge of bytes left to read, withdrawn on drop.
 #[derive(Debug)]
 pub(super) struct BytesLeft<'m> {
     gauge: &'m Gauge,
@@ -98,7 +103,8 @@ impl<'m> BytesLeft<'m> {
     }
 
     fn read(&self, bytes: u64) {
-        // One thread works on a round, so nothing changes in between.
+        // Only one thread works on a round, so the value cannot change between the load and the
+        // store.
         let left = self.bytes.load(Ordering::Relaxed);
         let bytes = bytes.min(left);
         self.bytes.store(left - bytes, Ordering::Relaxed);
@@ -160,14 +166,18 @@ mod tests {
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
         let throttle = Throttle::new(clock.clone());
         assert_eq!(throttle.charge(500, 1000.0), Duration::from_millis(500));
-        assert_eq!(throttle.charge(500, 1000.0), Duration::from_secs(1), "by two threads");
+        assert_eq!(
+            throttle.charge(500, 1000.0),
+            Duration::from_secs(1),
+            "charges of two threads add up"
+        );
         clock.advance_ms(400);
         assert_eq!(throttle.charge(0, 1000.0), Duration::from_millis(600));
         clock.advance_ms(5000);
         assert_eq!(
             throttle.charge(100, 1000.0),
             Duration::from_millis(100) - CREDIT,
-            "idle time is hardly any credit"
+            "idle time earns only limited credit"
         );
     }
 
@@ -189,7 +199,7 @@ mod tests {
         first.read(70);
         assert_eq!(gauge.get(), 80);
         second.read(60);
-        assert_eq!(gauge.get(), 30, "never less than nothing");
+        assert_eq!(gauge.get(), 30, "a round's share never becomes negative");
         drop((first, second));
         assert_eq!(gauge.get(), 0);
     }

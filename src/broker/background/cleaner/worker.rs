@@ -1,4 +1,4 @@
-//! A thread that cleans logs, one after the other.
+//! A cleaner thread: selects a dirty log and compacts it, one log at a time.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::observe::{CleaningFailure, Metrics};
 use crate::storage::Checkpoint;
 use crate::types::Offset;
 
-/// Eighths of the cleaner's pool that the maps of all threads may take together. The rest is for a
-/// map's previous slots while it grows, and for the bits of superseded records.
+/// Eighths of the cleaner's memory pool that the offset maps of all threads may use. The rest is
+/// for a map's old table while it grows, and for the bitmap of superseded records.
 const MAP_EIGHTHS: usize = 5;
 
-/// Most bytes of one read or write of a log, whatever `log.cleaner.io.buffer.size` allows: on most systems a thread that wakes up
-/// meanwhile on the same processor waits until the system call is over.
+/// The maximum size of one read or write, regardless of `log.cleaner.io.buffer.size`. On most
+/// systems, a thread that wakes up on the same CPU must wait until the system call returns.
 const PIECE_BYTES_MAX: usize = 64 << 10;
 
-/// What all threads of the cleaner use.
+/// The state shared by all cleaner threads.
 #[derive(Debug)]
 pub(in crate::broker) struct CleaningTools {
     env: Env,
@@ -56,7 +56,7 @@ impl CleaningTools {
         }
     }
 
-    /// The settings as they are now.
+    /// Returns the effective cleaner config.
     pub(in crate::broker) fn settings(&self) -> CleanerSettings {
         self.registry.cleaner_settings()
     }
@@ -75,7 +75,7 @@ impl CleaningTools {
     }
 }
 
-/// One thread.
+/// The state of one cleaner thread.
 #[derive(Debug)]
 pub(super) struct Worker {
     queue: Arc<CleaningQueue>,
@@ -87,9 +87,9 @@ impl Worker {
         Self { queue, tools }
     }
 
-    /// Looks and cleans until the queue is closed.
+    /// Checks and cleans logs until the thread is told to exit.
     pub(super) fn run(&self) {
-        // Whoever produces or consumes goes first.
+        // Produce and fetch take priority.
         lower_thread_priority();
         while let Some(candidates) = self.queue.take_all() {
             let Some(partition) = self.choose(candidates) else { continue };
@@ -97,7 +97,8 @@ impl Worker {
         }
     }
 
-    /// The log to clean now. Others that are due are listed again; what is not due is not.
+    /// Selects the log to clean now. Other logs that are due are queued again; the rest are
+    /// dropped.
     fn choose(&self, candidates: Vec<Arc<Partition>>) -> Option<Arc<Partition>> {
         let mut due = Vec::new();
         let mut assessments = Vec::new();
@@ -114,7 +115,8 @@ impl Worker {
         Some(chosen)
     }
 
-    /// What there is to clean, if it is time; plans the next look where something will change by itself.
+    /// Returns the assessment of a log that is due for cleaning. Otherwise arranges another check
+    /// if the log can become due without new writes.
     fn look(&self, partition: &Arc<Partition>) -> Option<Assessment> {
         let state = partition.cleaning();
         state.begin_look();
@@ -150,16 +152,16 @@ impl Worker {
         assess(&partition.ends().view, &settings, &standing).map_err(CleanError::of_read)
     }
 
-    /// `settled` is what the assessment went by.
+    /// `cleanable_limit` is the offset limit that the assessment used.
     fn plan_next_look(&self, partition: &Arc<Partition>, assessment: &Assessment, settled: Offset) {
         let state = partition.cleaning();
         if assessment.waits_for_settled {
             state.wait_for_settled();
             if partition.ends().last_stable_offset > partition.synced_end() {
-                // Where producers wait for no sync, one may not come for long.
+                // If producers do not wait for syncs, the next one may be a long way off.
                 partition.queue_sync();
             }
-            // It may have moved just before.
+            // The limit may have advanced just before the flag was set.
             if settled_end(partition) > settled && state.take_waits_for_settled() {
                 partition.consider_cleaning();
             }
@@ -174,14 +176,14 @@ impl Worker {
     fn clean(&self, partition: &Arc<Partition>) {
         let began = self.tools.env.clock.monotonic();
         self.tools.metrics.cleaner_running.increment();
-        // A fault of ours in one log must not end the cleaning of the others.
+        // A panic in one log must not stop the cleaning of the others.
         let result = catch_unwind(AssertUnwindSafe(|| self.clean_round(partition)));
         self.tools.metrics.cleaner_running.decrement();
         let took = self.tools.env.clock.monotonic().saturating_sub(began);
         match result {
             Ok(Ok(())) => {
                 self.tools.metrics.cleaner_round_seconds.observe(took);
-                // There may be more than the map could take.
+                // The offset map may not have covered the whole dirty range.
                 self.queue.add([Arc::clone(partition)]);
             }
             Ok(Err(error)) => self.failed(partition, error),
@@ -189,7 +191,7 @@ impl Worker {
         }
     }
 
-    /// One round, if it is still due.
+    /// Runs one cleaning round if the log is still due.
     fn clean_round(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
         let _busy = partition.cleaning().lock();
         let began = self.tools.env.clock.monotonic();
@@ -200,7 +202,7 @@ impl Worker {
         }
         if assessment.checkpoint_invalid && !topic_settings.cleanup_policy.delete {
             let from = assessment.range.from;
-            tracing::warn!(partition = %partition.name(), %from, "the cleaner's checkpoint is outside the log");
+            tracing::warn!(partition = %partition.name(), %from, "the cleaner checkpoint is outside the log's offset range; resetting the first dirty offset");
         }
         let settings = self.tools.registry.cleaner_settings();
         let pace = RoundPace {
@@ -258,7 +260,7 @@ impl Worker {
         drop(appender);
         match replaced {
             Ok(()) => {
-                // The new names are in the sync work of the log.
+                // The log's sync work includes the directory with the renamed files.
                 partition.queue_sync();
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
                 let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
@@ -276,8 +278,9 @@ impl Worker {
         }
     }
 
-    /// Recovery takes gaps above the recovery point for lost records once the policy is another one. Everything that is cleaned is on
-    /// disk; before there are gaps in it the next start must know that.
+    /// Checkpoints the recovery point before compaction creates offset gaps. If the cleanup policy
+    /// later changes, recovery treats gaps above the recovery point as lost records. Everything
+    /// being cleaned is already synced, and the next startup must know that.
     fn put_gaps_below_the_recovery_point(&self, partition: &Partition) -> Result<(), CleanError> {
         let (registry, directory) = (&self.tools.registry, partition.directory());
         let written = registry.write_checkpoint(&directory, Checkpoint::RecoveryPoint);
@@ -287,12 +290,12 @@ impl Worker {
     fn write_checkpoint(&self, partition: &Partition) {
         let kind = Checkpoint::Cleaner;
         if let Err(error) = self.tools.registry.write_checkpoint(&partition.directory(), kind) {
-            // The next start then cleans again what is clean.
-            tracing::warn!(checkpoint = kind.file_name(), %error, "checkpoint not written");
+            // The only consequence is that the next run cleans this range again.
+            tracing::warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; the cleaned range may be cleaned again after a restart");
         }
     }
 
-    /// After each group of segments: a large log takes a while.
+    /// Updates the metrics after each group of segments, because a large log takes a while.
     fn count(&self, before: Tally, now: Tally) {
         let metrics = &self.tools.metrics;
         let removed = |tally: Tally| tally.records_read.saturating_sub(tally.records_kept);
@@ -326,7 +329,7 @@ impl Worker {
         let failure = match &error {
             CleanError::Stopped => return,
             CleanError::NoMemory | CleanError::NoRoom => {
-                tracing::warn!(partition = %partition.name(), %error, "the log is cleaned later");
+                tracing::warn!(partition = %partition.name(), %error, "log cleaning failed for lack of resources; will retry");
                 partition.consider_cleaning();
                 return;
             }
@@ -340,12 +343,12 @@ impl Worker {
     fn mark(&self, partition: &Partition, failure: CleaningFailure, reason: &str) {
         if partition.cleaning().mark_uncleanable() {
             self.tools.metrics.cleaner_uncleanable.of(failure).increment();
-            tracing::error!(partition = %partition.name(), reason, "the log cannot be cleaned until the next start");
+            tracing::error!(partition = %partition.name(), reason, "log cleaning failed; marking the partition uncleanable until the broker restarts");
         }
     }
 }
 
-/// Exclusive end of what is decided and on disk.
+/// Returns the offset below which all records are synced and all transactions are decided.
 fn settled_end(partition: &Partition) -> Offset {
     partition.ends().last_stable_offset.min(partition.synced_end())
 }

@@ -1,20 +1,24 @@
-//! Partitions on their way from one log directory to another (KIP-113), each on a thread of the mover.
+//! Moves partitions between log directories (KIP-113; Kafka's `ReplicaAlterLogDirsManager`). Each
+//! move runs on a mover thread.
 //!
-//! A move has four states, and each has its mark on disk, so that every start knows what to do:
+//! A move has four states. Each is recognizable on disk, so that startup knows what to do:
 //!
-//! | state | current directory | `-future` directory | metadata names | at a start |
+//! | state | current log | future log | metadata assigns | action at startup |
 //! |---|---|---|---|---|
-//! | copying | source | in the target | source | the move goes on |
-//! | committed | source | in the target, complete and synced | target | the `-future` directory takes the place, the other is deleted |
-//! | source gone | none | in the target | target | the same |
-//! | done | target | none | target | nothing |
+//! | copying | in the source | in the target | source | resume the move |
+//! | committed | in the source | complete and synced | target | promote the future log |
+//! | source gone | none | in the target | target | promote the future log |
+//! | done | in the target | none | target | none |
 //!
-//! The metadata is the point of no return, as it is for Kafka (`LogManager.recoverAbandonedFutureLogs`). From the last copied
-//! byte to the last state the partition's appender is locked, so nothing is acknowledged that only the source has. The source is
-//! renamed before the target: a Kafka that finds two directories of one partition does not start.
+//! Updating the metadata is the commit point, as in Kafka
+//! (`LogManager.recoverAbandonedFutureLogs`). The partition is locked from the last copied byte
+//! until the final state, so no record that exists only in the source is acknowledged. The source
+//! is renamed before the target, because Kafka refuses to start if it finds two directories for one
+//! partition.
 //!
-//! A move ends without effect when it is called off (the partition is moved elsewhere, or back), when its topic is deleted, when
-//! the target has no room or fails, or when the source cannot be read. At a stop it stays as it is.
+//! A move ends without effect if it is cancelled by another move of the partition, if its topic is
+//! deleted, if the target is full or fails, or if the source cannot be read. On shutdown it is left
+//! as it is.
 
 mod mover;
 
@@ -31,7 +35,7 @@ use crate::broker::log_dir::DataDirectory;
 use crate::env::spawn_thread;
 use crate::types::{Offset, TopicId, TopicPartition};
 
-/// One move.
+/// The move of one partition to another log directory.
 #[derive(Debug)]
 pub struct Move {
     name: TopicPartition,
@@ -40,16 +44,16 @@ pub struct Move {
     /// The `-future` directory.
     future: PathBuf,
     stopped: AtomicBool,
-    /// Stopped by somebody who wants the partition elsewhere, and not by the end of the broker.
+    /// The move was stopped by a cancellation rather than by shutdown.
     called_off: AtomicBool,
-    /// Held while the partition changes its directory.
+    /// Held while the partition switches to the target directory.
     window: Mutex<()>,
     copied_to: AtomicI64,
     copied_bytes: AtomicU64,
 }
 
 impl Move {
-    /// A move into the directory `future` in `to`.
+    /// Creates a move to the log directory `to`, where `future` is the path of the future log.
     pub fn new(
         name: TopicPartition,
         topic: TopicId,
@@ -69,22 +73,22 @@ impl Move {
         })
     }
 
-    /// What moves.
+    /// Returns the partition being moved.
     pub fn name(&self) -> &TopicPartition {
         &self.name
     }
 
-    /// Where to.
+    /// Returns the target log directory.
     pub fn to(&self) -> &Arc<DataDirectory> {
         &self.to
     }
 
-    /// Everything below it is copied.
+    /// Returns the log end offset of the future log.
     pub fn copied_to(&self) -> Offset {
         Offset::new(self.copied_to.load(Ordering::Acquire))
     }
 
-    /// Bytes of records in the copy.
+    /// Returns the size of the records in the future log.
     pub fn copied_bytes(&self) -> u64 {
         self.copied_bytes.load(Ordering::Acquire)
     }
@@ -107,11 +111,11 @@ impl Move {
     }
 }
 
-/// All moves, and the threads that make them.
+/// All moves in progress, and the threads that run them.
 #[derive(Debug)]
 pub struct Moves {
     tools: MoveTools,
-    /// As many as there are directories, like Kafka's `num.replica.alter.log.dirs.threads`.
+    /// One per log directory, the default of Kafka's `num.replica.alter.log.dirs.threads`.
     threads_max: usize,
     requests: Mutex<()>,
     state: Mutex<State>,
@@ -121,7 +125,7 @@ pub struct Moves {
 
 #[derive(Debug, Default)]
 struct State {
-    /// At most one of each partition; what waits in the queue included.
+    /// The running and queued moves, at most one per partition.
     moves: BTreeMap<TopicPartition, Arc<Move>>,
     queue: VecDeque<Arc<Move>>,
     threads: usize,
@@ -129,7 +133,6 @@ struct State {
 }
 
 impl Moves {
-    /// None yet.
     pub(in crate::broker) fn new(tools: MoveTools, threads_max: usize) -> Arc<Self> {
         let threads_max = threads_max.max(1);
         Arc::new(Self {
@@ -142,12 +145,12 @@ impl Moves {
         })
     }
 
-    /// Held while a request calls off and begins moves. Blocks.
+    /// Returns the lock that a request holds while it cancels and starts moves. Blocks.
     pub(in crate::broker) fn lock_requests(&self) -> MutexGuard<'_, ()> {
         self.requests.lock()
     }
 
-    /// Begins a move; another one of the same partition was called off before.
+    /// Starts or queues a move. Any other move of the partition must have been cancelled.
     pub fn begin(self: &Arc<Self>, job: Arc<Move>) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.closing {
@@ -163,23 +166,24 @@ impl Moves {
         Ok(())
     }
 
-    /// The move of a partition.
+    /// Returns the move of a partition, if there is one.
     pub fn of(&self, name: &TopicPartition) -> Option<Arc<Move>> {
         self.state.lock().moves.get(name).cloned()
     }
 
-    /// Waits for the end of the move of a partition, if there is one. Blocks.
+    /// Waits until the move of a partition, if any, has ended. Blocks.
     pub fn wait_for(&self, name: &TopicPartition) {
         let mut state = self.state.lock();
         self.move_ended.wait_while(&mut state, |state| state.moves.contains_key(name));
     }
 
-    /// All that have begun or wait.
+    /// Returns all running and queued moves.
     pub fn all(&self) -> Vec<Arc<Move>> {
         self.state.lock().moves.values().cloned().collect()
     }
 
-    /// Calls the move of a partition off. When this returns it has happened, or never will. Blocks.
+    /// Cancels the move of a partition. On return, the switch has either happened or never will.
+    /// Blocks.
     pub fn call_off(&self, name: &TopicPartition) {
         let mut state = self.state.lock();
         let Some(job) = state.moves.remove(name) else { return };
@@ -198,7 +202,7 @@ impl Moves {
         self.tools.metrics.moves_running.set(self.count());
     }
 
-    /// Calls off the moves of deleted topics. Blocks.
+    /// Cancels the moves of deleted topics. Blocks.
     pub(in crate::broker) fn call_off_deleted(&self) {
         let image = self.tools.metadata.image();
         for job in self.all().iter().filter(|job| image.topic_by_id(job.topic).is_none()) {
@@ -206,7 +210,7 @@ impl Moves {
         }
     }
 
-    /// Ends the threads; unfinished moves stay on disk as they are. Blocks.
+    /// Stops the threads, leaving unfinished moves on disk. Blocks.
     pub fn close(&self) {
         let mut state = self.state.lock();
         state.closing = true;
@@ -223,7 +227,7 @@ impl Moves {
         i64::try_from(self.state.lock().moves.len()).unwrap_or(i64::MAX)
     }
 
-    /// Until nothing waits any more.
+    /// Runs queued moves until none is left.
     fn run(&self) {
         while let Some(job) = self.next() {
             self.tools.metrics.moves_running.set(self.count());

@@ -1,4 +1,4 @@
-//! Makes one move: copies, commits, switches.
+//! Runs one move: copies the log, commits the new assignment, and switches to the future log.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,16 +17,17 @@ use crate::metadata::{DirectoryAssignment, MetadataStore};
 use crate::observe::Metrics;
 use crate::storage::deleted_name;
 
-/// Bytes that may be copied while the appender is locked: some milliseconds of work.
+/// The most bytes to copy while the partition is locked, which takes a few milliseconds.
 const LAST_BYTES_MAX: u64 = 1 << 20;
 
-/// Passes that may begin anew because segments went away under them. More than that, and a file of the log is missing.
+/// How often copying may restart because segments disappeared during a pass. Beyond that, a file of
+/// the log is considered missing.
 const CHANGES_MAX: usize = 100;
 
-/// Attempts at a copy that fails for lack of descriptors.
+/// Attempts at a copy that fails for lack of file descriptors.
 const ATTEMPTS_MAX: usize = 3;
 
-/// What all moves use.
+/// The handles that all moves share.
 #[derive(Debug)]
 pub(in crate::broker) struct MoveTools {
     pub(in crate::broker) env: Env,
@@ -37,7 +38,7 @@ pub(in crate::broker) struct MoveTools {
     pub(in crate::broker) shutdown: Shutdown,
 }
 
-/// Why a move had no effect.
+/// Why a move did not complete.
 #[derive(Debug, thiserror::Error)]
 enum MoveError {
     #[error(transparent)]
@@ -46,22 +47,23 @@ enum MoveError {
     Open(String),
     #[error("the metadata log cannot be written: {0}")]
     Metadata(String),
-    /// The source could not be renamed, so the next start puts the copy in its place.
-    #[error("the old directory could not be renamed: {0}")]
+    /// The source could not be renamed. The next startup promotes the future log.
+    #[error("the source directory could not be renamed: {0}")]
     SourceStays(io::Error),
-    /// As above; the partition is offline until then.
-    #[error("the new directory could not be renamed: {0}")]
+    /// The future log could not be renamed. The partition is offline until the next startup
+    /// promotes it.
+    #[error("the future log could not be renamed: {0}")]
     TargetStays(io::Error),
 }
 
-/// What one try to switch came to.
+/// The outcome of one attempt to switch to the future log.
 enum Switched {
     Yes,
-    /// Too much was appended meanwhile, or the cleaner is at work.
+    /// The log changed too much in the meantime, or the cleaner is running.
     NotYet,
 }
 
-/// Asked between two pieces of the copy.
+/// Consulted between chunks of the copy, to count bytes and to stop the move.
 #[derive(Debug)]
 struct MovePace<'m> {
     moves: &'m Moves,
@@ -82,10 +84,10 @@ impl Pace for MovePace<'_> {
 }
 
 impl Moves {
-    /// Makes a move, or leaves everything as it was.
+    /// Runs a move, and cleans up if it does not complete.
     pub(in crate::broker) fn make(&self, job: &Move) {
         let made = catch_unwind(AssertUnwindSafe(|| self.copy_with_retries(job)));
-        // A later move under the same name may have announced its own copy by now.
+        // A later move of the same partition may already have registered its own future log.
         if self.of(&job.name).is_none_or(|it| it.future == job.future || it.to.id() != job.to.id())
         {
             job.to.forget_incoming(&job.name);
@@ -94,20 +96,20 @@ impl Moves {
         match made {
             Ok(Ok(())) => {
                 self.tools.metrics.moves_made.increment();
-                tracing::info!(partition = %name, to = %to, bytes = job.copied_bytes(), "the partition was moved");
+                tracing::info!(partition = %name, to = %to, bytes = job.copied_bytes(), "moved the partition to another log directory");
             }
             Ok(Err(MoveError::Copy(CopyError::Stopped))) => {
-                tracing::info!(partition = %name, to = %to, "the move was stopped");
+                tracing::info!(partition = %name, to = %to, "stopped the partition move before completion");
                 self.clear(job);
             }
             Ok(Err(error)) => {
                 self.tools.metrics.moves_failed.increment();
-                tracing::error!(partition = %name, to = %to, %error, "the partition was not moved");
+                tracing::error!(partition = %name, to = %to, %error, "failed to move the partition to another log directory");
                 self.failed(job, &error);
             }
             Err(_) => {
                 self.tools.metrics.moves_failed.increment();
-                tracing::error!(partition = %name, to = %to, "moving a partition panicked");
+                tracing::error!(partition = %name, to = %to, "the partition move panicked and was abandoned");
             }
         }
     }
@@ -117,13 +119,14 @@ impl Moves {
             MoveError::Copy(CopyError::Target(source)) => {
                 job.to.fail(&format!("copying {} failed: {source}", job.name));
             }
-            // What is there is complete, and the metadata says so.
+            // The future log is complete and the metadata assigns it, so it must be kept.
             MoveError::SourceStays(_) | MoveError::TargetStays(_) => {}
             MoveError::Copy(_) | MoveError::Open(_) | MoveError::Metadata(_) => self.clear(job),
         }
     }
 
-    /// Removes an unfinished copy, unless the broker stops, or the copy may be all that is left.
+    /// Deletes an unfinished future log, unless the broker is shutting down or it may be the only
+    /// remaining copy.
     pub(in crate::broker) fn clear(&self, job: &Move) {
         let source = self.open(job).ok().map(|partition| Arc::clone(&partition.directory()));
         let source_failed = source.is_some_and(|source| source.is_offline());
@@ -132,7 +135,7 @@ impl Moves {
             return;
         }
         if let Err(error) = LogCopy::remove(self.tools.env.files.as_ref(), &job.future) {
-            tracing::warn!(directory = %job.future.display(), %error, "cannot remove an unfinished copy; retrying in the background");
+            tracing::warn!(directory = %job.future.display(), %error, "failed to delete an unfinished future log; retrying in the background");
             self.tools.agenda.plan(0, Job::RemoveDirectory(job.future.clone()));
         }
     }
@@ -148,7 +151,8 @@ impl Moves {
         }
     }
 
-    /// Starts over with idle logs closed if the target has disk space, so descriptors were lacking.
+    /// Copies and switches. If resources ran out although the target has disk space, file
+    /// descriptors were short, so this closes idle logs and starts again.
     fn copy_with_retries(&self, job: &Move) -> Result<(), MoveError> {
         let files = self.tools.env.files.as_ref();
         for _ in 1..ATTEMPTS_MAX {
@@ -158,7 +162,7 @@ impl Moves {
             }
             let needed = self.open(job)?.ends().view.size_bytes();
             job.to.open_logs().close_idle();
-            // Nothing of the copy is reused: one of its syncs may have failed.
+            // Reuse nothing of the copy, because one of its fsyncs may have failed.
             if !files.space(job.to.path()).is_ok_and(|space| space.usable_bytes > needed)
                 || LogCopy::remove(files, &job.future).is_err()
             {
@@ -173,7 +177,8 @@ impl Moves {
         let pace = MovePace { moves: self, job, partition: &partition };
         pace.go_on(0).map_err(|_| CopyError::Stopped)?;
         let mut copy = LogCopy::begin(&self.tools.env.files, &job.future, job.topic)?;
-        // A log that grows faster than it is copied is let grow less: the last part is copied while it stands still.
+        // The limit doubles after each pass, so a log that grows faster than it is copied still
+        // finishes: the last part is copied with appends blocked.
         let mut last_bytes_max = LAST_BYTES_MAX;
         let mut changes_left = CHANGES_MAX;
         loop {
@@ -202,8 +207,9 @@ impl Moves {
         }
     }
 
-    /// The checkpoints of the target know the copy before it can be the log: without the log start deleted records would come
-    /// back after a crash, without the recovery point all of it would be scanned.
+    /// Adds the future log to the target's checkpoints before it can become current. Without its
+    /// log start offset, deleted records would reappear after a crash; without its recovery point,
+    /// the whole log would be scanned.
     fn announce(
         &self,
         job: &Move,
@@ -216,14 +222,15 @@ impl Moves {
             high_watermark: partition.high_watermark(),
             cleaned_to: partition.cleaning().cleaned_to(),
         };
-        // Under the lock that a deletion holds while it withdraws the announcement.
+        // Topic deletion holds this lock while it withdraws the checkpoint entries.
         let slot = partition.slot().lock();
         if slot.removed {
             return Err(CopyError::Stopped);
         }
         job.to.expect_incoming(&job.name, incoming);
         drop(slot);
-        // All must succeed: the files may still hold entries of a deleted topic of this name.
+        // All writes must succeed, because the files may still hold entries of a deleted topic with
+        // this name.
         let write = |kind| self.tools.registry.write_checkpoint(&job.to, kind);
         CHECKPOINTS.into_iter().try_for_each(write).map_err(CopyError::of_target)?;
         Ok(incoming)
@@ -232,13 +239,14 @@ impl Moves {
     fn write_checkpoints(&self, directory: &Arc<DataDirectory>) {
         for kind in CHECKPOINTS {
             if let Err(error) = self.tools.registry.write_checkpoint(directory, kind) {
-                tracing::warn!(checkpoint = kind.file_name(), %error, "checkpoint not written");
+                tracing::warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
                 directory.mark_changed();
             }
         }
     }
 
-    /// Copies the rest and switches, if little is left and nobody else changes segments.
+    /// Copies the remainder and switches to the future log, if little is left and no other thread
+    /// is changing segments.
     fn switch(
         &self,
         job: &Move,
@@ -246,12 +254,12 @@ impl Moves {
         copy: &mut LogCopy,
         (announced, last_bytes_max): (Incoming, u64),
     ) -> Result<Switched, MoveError> {
-        // Waits for the cleaner without holding anything.
+        // Wait for the cleaner without holding any other lock.
         drop(partition.cleaning().lock());
         let mut slot = partition.slot().lock();
         let Some(_cleaning) = partition.cleaning().try_lock() else { return Ok(Switched::NotYet) };
         let _window = job.window.lock();
-        // Appends go by way of the blocking pool until it is over.
+        // Send appends to the blocking pool until the switch is over.
         partition.unprepare();
         let mut appender = partition.lock();
         let stands_still = self.tools.env.clock.monotonic();
@@ -267,7 +275,7 @@ impl Moves {
             return Ok(Switched::NotYet);
         }
         appender.log.complete_copy(copy)?;
-        // From now on a start that finds the log nowhere reports it as missing.
+        // From now on, a startup that finds the log nowhere reports it as missing.
         let name = std::slice::from_ref(&job.name);
         job.to.manifest().record(job.topic, name).map_err(CopyError::of_target)?;
         let from = Arc::clone(&partition.directory());
@@ -278,14 +286,15 @@ impl Moves {
         job.note(copy.end(), copy.bytes());
         drop(appender);
         let still = self.tools.env.clock.monotonic().saturating_sub(stands_still);
-        tracing::info!(partition = %job.name, stood_still_us = still.as_micros(), "appends go on in the copy");
+        tracing::info!(partition = %job.name, blocked_us = still.as_micros(), "unblocked appends after the switch to the future log");
         committed?;
         self.write_checkpoints(&job.to);
         self.write_checkpoints(&from);
         Ok(Switched::Yes)
     }
 
-    /// The copy is the log and durable. From here on every crash leads to the new directory.
+    /// Commits a move whose future log is complete and durable. Once the metadata is updated,
+    /// recovery from any crash ends in the target directory.
     fn commit(
         &self,
         job: &Move,
@@ -296,7 +305,7 @@ impl Moves {
         let files = self.tools.env.files.as_ref();
         self.assign(job)?;
         let future: Arc<Path> = job.future.as_path().into();
-        // Whoever reads goes on in the copy, so the source may go.
+        // Point readers to the future log, so that the source can be removed.
         appender.log.relocate(&future, || Ok(())).map_err(MoveError::SourceStays)?;
         let gone = from.path().join(deleted_name(&job.name, self.tools.env.random.uuid()));
         let gone: Arc<Path> = gone.into();
@@ -307,7 +316,10 @@ impl Moves {
             return Err(CopyError::NoRoom.into());
         }
         if let Err(error) = renamed.and_then(|()| sync_or_defer(&from, &mut deferred)) {
-            from.fail(&format!("moving {} away failed: {error}", job.name));
+            from.fail(&format!(
+                "renaming the source directory of moved partition {} failed: {error}",
+                job.name
+            ));
             return Err(MoveError::SourceStays(error));
         }
         let place: Arc<Path> = to.path().join(job.name.to_string()).into();
@@ -319,7 +331,7 @@ impl Moves {
         }
         if let Err(error) = renamed.and_then(|()| sync_or_defer(to, &mut deferred)) {
             partition.change_directory(to);
-            to.fail(&format!("taking {} in failed: {error}", job.name));
+            to.fail(&format!("renaming the future log of {} failed: {error}", job.name));
             return Err(MoveError::TargetStays(error));
         }
         appender.log.moved();
@@ -331,8 +343,9 @@ impl Moves {
         Ok(())
     }
 
-    /// Undoes a commit whose rename found no disk space; `gone` is the source's new name, if it has
-    /// one. Nothing was appended since, so source and copy are equal. True if it succeeded.
+    /// Undoes a commit whose rename failed because the disk was full. `gone` is the source's new
+    /// name, if it was renamed. Nothing has been appended since, so the source and the future log
+    /// are identical. Returns true on success.
     fn roll_back(
         &self,
         job: &Move,
@@ -350,8 +363,9 @@ impl Moves {
             && appender.log.relocate(&source, || Ok(())).is_ok()
     }
 
-    /// Nobody knows what a failed write left in the metadata log, so a copy must not be there when it is read again: the log
-    /// goes on without it.
+    /// Assigns the partition to the target in the metadata. A failed write may or may not have
+    /// reached the metadata log, so the future log is then deleted: the next startup must not
+    /// promote it, because appends continue in the source.
     fn assign(&self, job: &Move) -> Result<(), MoveError> {
         let assignment = DirectoryAssignment {
             topic: job.topic,
@@ -364,13 +378,14 @@ impl Moves {
         let files = self.tools.env.files.as_ref();
         let removed = LogCopy::remove(files, &job.future).and_then(|()| job.to.sync_names());
         if let Err(error) = removed {
-            job.to.fail(&format!("removing a copy of {} failed: {error}", job.name));
+            job.to.fail(&format!("deleting the future log of {} failed: {error}", job.name));
         }
         Err(MoveError::Metadata(error.to_string()))
     }
 }
 
-/// Syncs a log directory, or leaves that to the log's next sync if no descriptor or space is left.
+/// Syncs a log directory, or defers that to the log's next sync if file descriptors or disk space
+/// are short.
 fn sync_or_defer(directory: &DataDirectory, deferred: &mut Vec<PathBuf>) -> io::Result<()> {
     match directory.sync_names() {
         Err(error) if is_no_room(&error) => {

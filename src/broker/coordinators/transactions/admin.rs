@@ -1,4 +1,5 @@
-//! What tools that look for hanging transactions, and end them, ask of partitions (KIP-664): DescribeProducers, WriteTxnMarkers.
+//! DescribeProducers and WriteTxnMarkers, which tools use to find and abort hanging transactions
+//! (KIP-664).
 
 use std::sync::Arc;
 
@@ -9,16 +10,16 @@ use crate::broker::step::BoxFuture;
 use crate::log::ActiveProducer;
 use crate::types::{Marker, ProducerEpoch, TopicPartition};
 
-/// Markers for one producer.
+/// One producer's entry in a WriteTxnMarkers request.
 #[derive(Clone, Debug)]
 pub struct WriteMarker {
-    /// Which marker.
+    /// The transaction marker to write.
     pub marker: Marker,
-    /// Where.
+    /// The partitions to write it to.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// Why the producers of a partition are not told.
+/// Why the producers of a partition cannot be described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DescribeProducersError {
     /// UNKNOWN_TOPIC_OR_PARTITION.

@@ -1,11 +1,12 @@
-//! Carries out what shards of transactions ask for: markers for all partitions of a transaction, until all are written (Kafka's
-//! `TransactionMarkerChannelManager`, without the network).
+//! Writes the transaction markers that the transaction coordinator requests, retrying until every
+//! partition has one (Kafka's `TransactionMarkerChannelManager`, without the network). The appends
+//! themselves are in `markers`.
 //!
-//! # State and threads
-//! A task for each transaction that ends, so that none waits for a partition of another one. A transactional id has one task at a
-//! time: a shard that was thrown away and read again asks once more for what may be under way, and a marker of version 1 that
-//! comes late would end the producer's next transaction. So the second errand waits for the first, whose report no longer counts:
-//! until then no next transaction can begin.
+//! Each ending transaction has its own task, so that none waits for another's partitions. A
+//! transactional id has only one task at a time. A shard that is reloaded repeats a request that
+//! may still be in progress, and a late marker of transaction version 1 would end the producer's
+//! next transaction. The repeated request therefore waits for the first, whose completion the shard
+//! now ignores, so no new transaction can begin in between.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,19 +22,20 @@ use crate::coordinator::transactions::{TransactionCommand, TransactionErrand, Wr
 use crate::env;
 use crate::types::{Marker, PartitionIndex, TopicName, TopicPartition};
 
-/// Wait before something is tried again; doubled each time.
+/// The initial retry backoff, which doubles after each attempt.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 
-/// Longest wait before something is tried again.
+/// The maximum retry backoff.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
-/// Transactions that are being ended, as many as the coordinator has in that state, each with what was asked for while its errand
-/// was under way.
+/// The transactional ids whose markers are being written, each with the latest request that arrived
+/// in the meantime. Its size is bounded by the transactions that the coordinator is completing.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Errands(Mutex<HashMap<TransactionalId, Option<WriteMarkers>>>);
 
 impl Errands {
-    /// Takes an errand on: true if it is to be begun, false if it comes after the one under way.
+    /// Registers a request. Returns true if the caller must start it, or false if it is queued
+    /// after the one in progress.
     fn take_on(&self, asked: &WriteMarkers) -> bool {
         let mut errands = self.0.lock();
         if let Some(under_way) = errands.get_mut(&asked.id) {
@@ -44,7 +46,7 @@ impl Errands {
         true
     }
 
-    /// The errand of an id is done; what was asked for meanwhile.
+    /// Completes the request in progress for `id`, and returns the queued one, if any.
     fn done(&self, id: &TransactionalId) -> Option<WriteMarkers> {
         let mut errands = self.0.lock();
         let next = errands.get_mut(id).and_then(Option::take);
@@ -56,7 +58,7 @@ impl Errands {
 }
 
 impl Coordinators {
-    /// Carries out what a shard of transactions asks for.
+    /// Runs an effect of a transaction shard: writes the markers of a transaction.
     pub(in crate::broker) fn run_transaction_errand(
         self: Arc<Self>,
         shard: PartitionIndex,
@@ -64,7 +66,7 @@ impl Coordinators {
     ) {
         let TransactionErrand::WriteMarkers(asked) = errand;
         if self.marker_writer.take_on(&asked) {
-            // Detached: it ends when all markers are written, or with the broker.
+            // Detached: the task ends when all markers are written or the broker shuts down.
             drop(env::spawn(async move { self.end_transactions(shard, asked).await }));
         }
     }
@@ -77,7 +79,7 @@ impl Coordinators {
         }
     }
 
-    /// Writes markers until all are there, then tells the coordinator.
+    /// Writes the markers, retrying until all are done, then notifies the coordinator.
     async fn end_transaction(self: &Arc<Self>, shard: PartitionIndex, asked: WriteMarkers) {
         let marker = Marker {
             producer: asked.producer,
@@ -102,7 +104,7 @@ impl Coordinators {
             // A retry must not reach a later topic of the same name.
             left.retain(|it| topics.get(&it.topic) == Some(&topic_id(&it.topic)));
         }
-        // Those of topics that were deleted meanwhile.
+        // Discard the entries of topics that were deleted in the meantime.
         self.partitions.orphaned_transactions.take(asked.producer.id);
         self.report_written(shard, asked).await;
     }
@@ -113,7 +115,8 @@ impl Coordinators {
             let WriteMarkers { id, errand, partitions, .. } = asked.clone();
             let written = TransactionCommand::MarkersWritten { id, errand, partitions };
             match self.transactions.call(shard, written).await {
-                // A shard that was thrown away meanwhile sends the errand out again when it is read.
+                // A shard that was unloaded in the meantime repeats the request when it is
+                // reloaded.
                 Ok(_) | Err(CallError::GivenUp) => return,
                 Err(CallError::NotAvailable | CallError::Overloaded | CallError::NoMemory) => {}
             }
@@ -123,7 +126,7 @@ impl Coordinators {
         }
     }
 
-    /// Waits before the next try; false if the broker stops.
+    /// Waits before the next attempt. Returns false if the broker is shutting down.
     async fn pause(&self, pauses: &mut Pauses) -> bool {
         tokio::select! {
             () = self.env.clock.sleep(pauses.next()) => true,
@@ -131,7 +134,7 @@ impl Coordinators {
         }
     }
 
-    /// Epoch of the shard as the coordinator of its transactions.
+    /// Returns the coordinator epoch, which is the leader epoch of the shard's partition.
     fn coordinator_epoch(&self, shard: PartitionIndex) -> i32 {
         let image = self.metadata.image();
         let topic = image.topic(super::TRANSACTION_STATE);
@@ -140,7 +143,7 @@ impl Coordinators {
     }
 }
 
-/// Waits that grow.
+/// Exponential backoff.
 #[derive(Debug, Default)]
 struct Pauses {
     taken: u32,
@@ -154,7 +157,7 @@ impl Pauses {
     }
 }
 
-/// The partitions where the marker is to be tried again.
+/// Returns the partitions in which writing the marker must be retried.
 fn left_over(
     id: &TransactionalId,
     asked: Vec<TopicPartition>,
@@ -166,13 +169,13 @@ fn left_over(
         let Err(error) = verdict else { continue };
         if error.is_final() {
             if !matches!(error, MarkError::Gone) {
-                tracing::warn!(id = id.as_str(), %partition, %error, "a transaction marker is not taken");
+                tracing::warn!(id = id.as_str(), %partition, %error, "the partition rejected a transaction marker; not retrying");
             }
             continue;
         }
-        // Once for each transaction: a disk that is gone stays gone.
+        // Log only the first attempt of each transaction, because a failed disk stays offline.
         if pauses.taken == 0 {
-            tracing::warn!(id = id.as_str(), %partition, %error, "a transaction marker cannot be written and is tried again");
+            tracing::warn!(id = id.as_str(), %partition, %error, "failed to write a transaction marker; retrying");
         }
         left.push(partition);
     }
@@ -204,7 +207,7 @@ mod tests {
         assert!(!errands.take_on(&WriteMarkers { outcome: Outcome::Abort, ..errand() }));
         assert_eq!(errands.done(&id).map(|next| next.outcome), Some(Outcome::Abort));
         assert!(errands.done(&id).is_none());
-        assert!(errands.0.lock().is_empty(), "nothing is left behind");
+        assert!(errands.0.lock().is_empty(), "no entry remains");
         assert!(errands.take_on(&errand()));
     }
 

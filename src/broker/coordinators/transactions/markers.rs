@@ -1,7 +1,10 @@
-//! Ends transactions in partitions: a control batch in each, all of them at once (Kafka's `KafkaApis.handleWriteTxnMarkersRequest`).
+//! Writes a transaction marker (a commit or abort control batch) to all partitions of a transaction
+//! (Kafka's `KafkaApis.handleWriteTxnMarkersRequest`). Both the coordinator and WriteTxnMarkers
+//! requests use it.
 //!
-//! Appends happen first, as far as they may on an async thread; then every partition is listed for its sync, so that those of
-//! one transaction, and of all that end at the same time, form one group.
+//! All markers are appended and their syncs requested before any sync is awaited, so the partitions
+//! of a transaction, and of all transactions that end at the same time, share a group commit.
+//! Appends that may block run on the blocking pool.
 
 use std::sync::Arc;
 
@@ -15,26 +18,26 @@ use crate::coordinator::runtime::CallError;
 use crate::log::AppendError;
 use crate::types::{Marker, Offset, PartitionIndex, Timestamp, TopicPartition};
 
-/// Why a marker is not in its partition.
+/// Why a transaction marker was not written to a partition.
 #[derive(Debug, thiserror::Error)]
 pub enum MarkError {
-    /// UNKNOWN_TOPIC_OR_PARTITION: nothing is left to be ended.
+    /// UNKNOWN_TOPIC_OR_PARTITION: there is no transaction left to end.
     #[error("there is no such partition")]
     Gone,
     /// KAFKA_STORAGE_ERROR: the log could not be opened.
     #[error(transparent)]
     Open(#[from] OpenPartitionError),
-    /// The log refused.
+    /// The append failed.
     #[error(transparent)]
     Append(#[from] PartitionAppendError),
-    /// The shard of groups refused.
+    /// The group coordinator's shard rejected the marker.
     #[error(transparent)]
     Refused(#[from] MarkerError),
-    /// NOT_LEADER_OR_FOLLOWER: the shard of groups did not answer.
+    /// NOT_LEADER_OR_FOLLOWER: the call to the group coordinator's shard failed.
     #[error(transparent)]
     Shard(#[from] CallError),
-    /// UNKNOWN_SERVER_ERROR, as in Kafka: there is no such producer.
-    #[error("no producer has a negative id, or no epoch")]
+    /// UNKNOWN_SERVER_ERROR, as in Kafka: the producer id or epoch is invalid.
+    #[error("the producer id is negative or the producer epoch is missing")]
     NoProducer,
     /// KAFKA_STORAGE_ERROR: the log directory went offline before the marker was synced.
     #[error("the log directory went offline")]
@@ -42,7 +45,8 @@ pub enum MarkError {
 }
 
 impl MarkError {
-    /// True if the marker will never be taken: there is no partition, or somebody newer has been there.
+    /// Returns true if a retry cannot succeed: the partition is gone, or it has seen a newer
+    /// producer or coordinator epoch.
     pub(in crate::broker) fn is_final(&self) -> bool {
         match self {
             Self::Gone | Self::NoProducer | Self::Refused(MarkerError::ProducerEpoch) => true,
@@ -63,21 +67,21 @@ impl MarkError {
     }
 }
 
-/// One marker on its way.
+/// The progress of one partition's marker.
 enum Marking {
-    /// Answered.
+    /// The result is known.
     Done(Result<(), MarkError>),
-    /// In the log; to be synced up to there.
+    /// The marker is appended, and the log must be synced up to this offset.
     Appended(Arc<Partition>, Offset),
-    /// A log that is not open, or may keep the thread waiting.
+    /// The log is not open or the append may block, so it needs the blocking pool.
     Slow(Lookup),
-    /// With the groups, whose shard writes it itself.
+    /// The partition belongs to `__consumer_offsets`, whose shard writes the marker itself.
     Group(BoxFuture<Result<(), MarkError>>),
 }
 
 impl Coordinators {
-    /// Ends a producer's transaction in partitions, those of the groups among them; one verdict for each, in order, when those
-    /// that are written are durable.
+    /// Writes a transaction marker to each partition, including those of `__consumer_offsets`.
+    /// Returns one result per partition, in order, once the written markers are durable.
     pub(in crate::broker) async fn write_markers(
         self: &Arc<Self>,
         marker: &Marker,
@@ -136,13 +140,13 @@ impl Coordinators {
         Box::pin(async move {
             match answer.await? {
                 GroupReply::EndTransaction(taken) => Ok(taken?),
-                other => unreachable!("a shard answers with the reply of the command: {other:?}"),
+                other => unreachable!("the shard's response does not match the command: {other:?}"),
             }
         })
     }
 }
 
-/// Appends; may block where the partition is not open.
+/// Appends the marker. Blocks if the partition is not open.
 fn mark(found: Lookup, marker: &Marker, now: Timestamp) -> Marking {
     let partition = match found {
         Lookup::Open(partition) => partition,
@@ -175,7 +179,7 @@ fn hold(markings: &[Marking], wait: &Arc<SyncWait>) {
     }
 }
 
-/// Takes those out that need a thread which may wait, with their places.
+/// Takes out the partitions that need the blocking pool, with their indexes.
 fn take_slow(markings: &mut [Marking]) -> Vec<(usize, Lookup)> {
     let take = |(at, marking): (usize, &mut Marking)| match marking {
         Marking::Slow(lookup) => Some((at, std::mem::replace(lookup, Lookup::Unknown))),
@@ -191,6 +195,6 @@ async fn verdict(marking: Marking) -> Result<(), MarkError> {
         Marking::Appended(partition, _) if partition.is_retired() => Err(MarkError::Gone),
         Marking::Appended(..) => Err(MarkError::Offline),
         Marking::Group(answer) => answer.await,
-        Marking::Slow(_) => unreachable!("every slow one has been marked"),
+        Marking::Slow(_) => unreachable!("all blocking appends have completed"),
     }
 }

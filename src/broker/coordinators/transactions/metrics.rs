@@ -1,4 +1,4 @@
-//! Which transactions are open, for metrics.
+//! Metrics on open and hanging transactions.
 
 use std::sync::Arc;
 
@@ -8,18 +8,18 @@ use crate::broker::step::BoxFuture;
 use crate::coordinator::transactions::{TransactionCommand, TransactionOverview, TransactionReply};
 use crate::types::Timestamp;
 
-/// How long a transaction may be silent beyond the longest time that one may take (Kafka's
-/// `ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`).
+/// A transaction is late once it has been inactive for this much longer than the maximum
+/// transaction timeout (Kafka's `ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`).
 const LATE_BUFFER_MS: i64 = 5 * 60 * 1000;
 
-/// All transactions that are open or on their way to an end, as far as their shards have answered.
+/// The ongoing and completing transactions of all shards that responded.
 #[derive(Debug, Default)]
 pub struct OpenTransactions {
-    /// In no order.
+    /// The transactions, in no particular order.
     pub transactions: Vec<TransactionOverview>,
-    /// Shards that answered.
+    /// The number of shards that responded.
     pub shards_active: usize,
-    /// Shards whose log cannot be used.
+    /// The number of shards whose log is unusable.
     pub shards_failed: usize,
 }
 
@@ -48,7 +48,7 @@ impl Coordinators {
     }
 }
 
-/// A producer without a clock, whose records have no time, is never late.
+/// A transaction whose records have no timestamp is never late.
 fn is_late(partition: &Partition, late_before: i64) -> bool {
     let has_open = partition.ends().view.first_open.is_some();
     let written = || partition.lock().log.oldest_open_written();

@@ -1,4 +1,9 @@
-//! Transactions: which shard a transactional id belongs to, the way there, and what partitions ask of it.
+//! Starts the transaction coordinator, and routes requests to its shards.
+//!
+//! - `marker_writer` completes transactions for the coordinator, with retries.
+//! - `markers` appends a transaction marker to partitions.
+//! - `admin` serves WriteTxnMarkers and DescribeProducers.
+//! - `metrics` reports open and hanging transactions.
 
 mod admin;
 mod marker_writer;
@@ -37,7 +42,7 @@ impl Coordinated for Transactions {
     }
 }
 
-/// The coordinator of all transactions.
+/// Creates the transaction coordinator.
 pub(in crate::broker) fn start(
     parts: CoordinatorParts,
     settings: Arc<TransactionSettings>,
@@ -76,8 +81,8 @@ impl Coordinators {
         }
     }
 
-    /// A shard cannot wait for the next block of producer ids, so a request that finds the block used
-    /// up by those queued before it is sent again.
+    /// A shard cannot wait for the next block of producer ids, so a request is sent again if the
+    /// requests queued before it have exhausted the block.
     fn init_producer(
         self: &Arc<Self>,
         id: &str,
@@ -128,7 +133,8 @@ impl Coordinators {
         Box::pin(async move { verdicts.await.into_iter().collect() })
     }
 
-    /// As [`Broker::join_transaction`], with a verdict for each partition: in version 1 each stands for itself.
+    /// Like [`Self::verify_transaction`], with one result per partition. In transaction version 1
+    /// the results are independent.
     pub(in crate::broker) fn join_partitions(
         self: &Arc<Self>,
         asked: Partitions,
@@ -144,14 +150,13 @@ impl Coordinators {
                 Ok(TransactionReply::AddPartitions(verdict)) => vec![verdict; count],
                 Ok(TransactionReply::VerifyPartitions(verdicts)) => verdicts,
                 Ok(other) => {
-                    unreachable!("a shard answers with the reply of the command: {other:?}")
+                    unreachable!("the shard's response does not match the command: {other:?}")
                 }
                 Err(_) => vec![Err(TransactionError::NotAvailable); count],
             }
         })
     }
 
-    /// Sends everyone away who waits for a transaction; what comes from now on hears that this is not its coordinator.
     pub(in crate::broker) fn stop_transactions(&self) {
         self.transactions.close();
     }

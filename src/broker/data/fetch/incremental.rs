@@ -1,4 +1,4 @@
-//! A fetch in a session: it reads the partitions that have changed, and leaves a watch on those
+//! A fetch within a session. It reads the partitions that have changed, and leaves a watch on those
 //! that have nothing to read.
 
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::log::Isolation;
 use crate::metadata::Topic;
 use crate::types::{Offset, TopicId};
 
-/// What a fetch in a session sends.
+/// The response to a fetch within a session.
 #[derive(Debug)]
 pub(crate) struct SessionFetched {
-    /// 0 for no session.
+    /// 0 if there is no session.
     pub(crate) session_id: i32,
     pub(crate) partitions: Vec<(SessionPartition, Result<Fetched, FetchError>)>,
 }
@@ -42,7 +42,7 @@ impl DataPlane {
         })
     }
 
-    /// `limits` with the partitions that `session` has to read now.
+    /// Builds a fetch with the given `limits` for the partitions that `session` must read now.
     pub(super) fn request_of(&self, session: &SessionFetch, limits: &Fetch) -> Fetch {
         let image = self.metadata.image();
         let mut partitions = Vec::with_capacity(session.partitions.len());
@@ -85,7 +85,7 @@ impl DataPlane {
     }
 }
 
-/// The partitions of a fetch, and what was read of them.
+/// The partitions of a fetch, and their results.
 struct Read<'a> {
     request: &'a Fetch,
     fetched: &'a FetchedPartitions,
@@ -107,12 +107,12 @@ impl Readings for Read<'_> {
             Isolation::ReadUncommitted => fetched.high_watermark,
             Isolation::ReadCommitted => fetched.last_stable_offset,
         };
-        // One that a byte limit kept from its records is not idle.
+        // A partition whose records were withheld by a byte limit is not idle.
         if asked.offset < end || fetched.diverging.is_some() {
             return None;
         }
         let watch = interests(asked)?.watch(watcher());
-        // Register, then check again: a change since the read was reported to nobody.
+        // Register, then check again: a change since the read was not reported to any watcher.
         (!read::has_changed(asked, fetched)).then_some(watch)
     }
 }

@@ -7,7 +7,7 @@ use crate::broker::data::DataPlane;
 use crate::broker::data::metrics::{Waiting, as_u64};
 use crate::observe::Metrics;
 
-/// Counts what a fetch answers.
+/// Counts the results of a fetch.
 pub(super) fn fetched(metrics: &Metrics, answers: &[Result<Fetched, FetchError>]) {
     let failed = answers.iter().filter(|answer| answer.is_err()).count();
     let bytes: usize = answers.iter().flatten().map(|fetched| fetched.records.len).sum();
@@ -18,7 +18,7 @@ pub(super) fn fetched(metrics: &Metrics, answers: &[Result<Fetched, FetchError>]
     }
 }
 
-/// A fetch that waits for data; how long it waited is counted when it is dropped.
+/// Counts a delayed fetch as waiting, and records its wait time on drop.
 pub(super) struct FetchWaiting<'a> {
     data_plane: &'a DataPlane,
     since: Duration,

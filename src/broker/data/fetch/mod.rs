@@ -1,7 +1,12 @@
-//! The fetch use case: a pure plan, a first attempt from memory, files on the blocking pool, and a wait for one wake-up.
+//! Fetch: a first attempt from memory, file reads on the blocking pool, and a delayed fetch if
+//! there is too little data.
 //!
-//! `plan` decides about limits and offsets, `read` turns views into slices, `wait` is the long poll.
-//! `in_session` reads for a fetch session, which `watch` tells of changes.
+//! A delayed fetch waits in `DataPlane::fetch_delayed`, registered in the purgatory of each of its
+//! partitions (`partition::purgatory`).
+//!
+//! - `plan` checks offsets and epochs, and applies the byte limits.
+//! - `read` makes one pass over the partitions.
+//! - `sessions` holds the incremental fetch sessions, and `incremental` fetches within one.
 
 mod incremental;
 mod metrics;
@@ -30,60 +35,61 @@ use crate::log::{AbortedTransaction, Isolation, Slice};
 use crate::observe::ReadFrom;
 use crate::types::{LeaderEpoch, Offset};
 
-/// A fetch that has waited this long ends when others wait for memory: it and the requests behind
-/// it on its connection may be holding some.
+/// A fetch that has waited this long completes early if other requests are waiting for memory,
+/// because it and the later requests of its connection may be holding some.
 const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
 
 /// A Fetch request whose session is resolved and whose partitions have been looked up.
 #[derive(Debug)]
 pub struct Fetch {
-    /// Longest wait for `bytes_min`.
+    /// The longest time to wait for `bytes_min`.
     pub wait: Duration,
-    /// Bytes worth answering for.
+    /// The fetch is delayed until this many bytes are available.
     pub bytes_min: usize,
-    /// Most bytes of the response; the first batch is returned even if it is larger.
+    /// The size limit of the response. The first batch is returned even if it is larger.
     pub bytes_max: usize,
-    /// Who asks.
+    /// Whether a consumer or a replica is fetching.
     pub reader: Reader,
-    /// How far the consumer may read.
+    /// The consumer's isolation level.
     pub isolation: Isolation,
-    /// In the order in which they are served.
+    /// The partitions, in the order in which they are read.
     pub partitions: Vec<FetchPartition>,
 }
 
-/// What is asked of one partition.
+/// The request for one partition.
 #[derive(Clone, Debug)]
 pub struct FetchPartition {
-    /// Which.
+    /// The partition.
     pub partition: Lookup,
-    /// First offset wanted.
+    /// The fetch offset.
     pub offset: Offset,
-    /// Epoch that the consumer believes in; −1 for none.
+    /// The leader epoch known to the consumer, or -1.
     pub current_leader_epoch: LeaderEpoch,
-    /// Epoch of the last record that the consumer has (KIP-595); −1 for none.
+    /// The epoch of the last record that the consumer fetched (KIP-595), or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Most bytes of this partition.
+    /// The size limit for this partition.
     pub bytes_max: usize,
 }
 
-/// What one partition answers.
+/// The response for one partition.
 #[derive(Clone, Debug, Default)]
 pub struct Fetched {
-    /// Exclusive end of what read_uncommitted consumers see.
+    /// The exclusive upper bound for read_uncommitted consumers.
     pub high_watermark: Offset,
-    /// Exclusive end of what read_committed consumers see.
+    /// The exclusive upper bound for read_committed consumers.
     pub last_stable_offset: Offset,
-    /// First offset of the log.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Set instead of records where the consumer's log has diverged.
+    /// Set, instead of records, if the consumer's log has diverged.
     pub diverging: Option<EpochEnd>,
-    /// What a read_committed consumer must skip; `None` for read_uncommitted.
+    /// The aborted transactions that a read_committed consumer must skip; `None` for
+    /// read_uncommitted.
     pub aborted: Option<Vec<AbortedTransaction>>,
-    /// Records; may be empty.
+    /// The records, possibly empty.
     pub records: Slice,
 }
 
-/// Answers in the order of the request.
+/// The result for each partition, in request order.
 pub type FetchedPartitions = Vec<Result<Fetched, FetchError>>;
 
 impl DataPlane {
@@ -106,7 +112,9 @@ impl DataPlane {
         attempt.answers
     }
 
-    /// The last attempt and what it read: partitions of `session` that change join the request.
+    /// Completes a fetch that needs files or more data: reads, waits in the purgatory, and reads
+    /// again. Returns the last attempt with its request, to which changed partitions of `session`
+    /// are added.
     async fn fetch_later(
         &self,
         request: Fetch,
@@ -132,7 +140,7 @@ impl DataPlane {
             if let Some(changes) = session.as_deref().and_then(SessionFetch::changes) {
                 changes.wake_on_change(&parked.wait);
             }
-            // Checked again after the registration: what came in between has woken nobody.
+            // Check again after registering, because an append since the read has woken no waiter.
             if attempt.is_outdated(&request) {
                 parked.wait.add(usize::MAX);
             }
@@ -147,7 +155,7 @@ impl DataPlane {
         }
     }
 
-    /// Completes `wait` from now, or earlier under memory pressure.
+    /// Returns a future that completes after `wait`, or earlier under memory pressure.
     fn wait_ends(&self, wait: Duration) -> impl Future<Output = ()> + Send {
         let deadline = self.env.clock.sleep(wait);
         async move {
@@ -163,7 +171,8 @@ impl DataPlane {
         }
     }
 
-    /// Waits for the one wake-up or the deadline; true for the deadline.
+    /// Waits until the delayed fetch is satisfied or the deadline passes. Returns true for the
+    /// deadline.
     async fn wait(
         &self,
         parked: &Parked<'_>,
@@ -178,7 +187,7 @@ impl DataPlane {
     }
 }
 
-/// Opens what is closed and reads through files.
+/// Opens the closed logs and reads from files.
 async fn read_on_blocking_pool(request: Arc<Fetch>) -> (Arc<Fetch>, Attempt) {
     off_thread(move || {
         let request = open_closed(request);
@@ -193,7 +202,7 @@ fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
     if !request.partitions.iter().any(is_closed) {
         return request;
     }
-    // The only owner: nothing is registered while a read is on its way.
+    // This is the only reference, because the fetch is not registered anywhere during a read.
     if let Some(request) = Arc::get_mut(&mut request) {
         for asked in &mut request.partitions {
             if let Lookup::Closed(closed) = &asked.partition
@@ -207,7 +216,7 @@ fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
     request
 }
 
-/// A fetch listed with the partitions that it waits for; leaves the lists when dropped.
+/// A delayed fetch's registration in the purgatories of its partitions, removed on drop.
 struct Parked<'a> {
     wait: Arc<FetchWait>,
     request: &'a Fetch,

@@ -1,26 +1,26 @@
-//! The decisions of a fetch, without I/O: which offsets are legal, how many bytes a partition may take (Kafka's
-//! `ReplicaManager.readFromLog`, `Partition.fetchRecords`).
+//! The decisions of a fetch that need no I/O: which offsets and epochs are valid, and how many
+//! bytes a partition may return (Kafka's `ReplicaManager.readFromLog`, `Partition.fetchRecords`).
 
 use crate::log::ReadLimit;
 use crate::types::{LeaderEpoch, Offset};
 
-/// Why a partition answers no records.
+/// Why a partition could not be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
-    /// There is no such partition.
+    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
-    /// Below the log start or beyond the log end.
+    /// The offset is below the log start offset or above the log end offset.
     #[error("the offset is out of range")]
     OutOfRange,
-    /// The consumer knows an older epoch than the broker.
+    /// The consumer's leader epoch is older than the broker's.
     #[error("the leader epoch is older than the broker's")]
     FencedLeaderEpoch,
-    /// The consumer knows a newer epoch than the broker.
+    /// The consumer's leader epoch is newer than the broker's.
     #[error("the leader epoch is newer than the broker's")]
     UnknownLeaderEpoch,
-    /// A replica that there is not.
-    #[error("there are no replicas but this one")]
+    /// The fetch comes from an unknown replica, or this node does not lead the partition.
+    #[error("this broker holds the only replica")]
     UnknownReplica,
     /// The log cannot be read.
     #[error("the log cannot be read")]
@@ -32,25 +32,25 @@ impl FetchError {
     pub(crate) const NOT_LEADER: Self = Self::UnknownReplica;
 }
 
-/// Who a fetch says it is from.
+/// The kind of client that a fetch claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
     /// A consumer.
     Consumer,
-    /// Another broker that wants to replicate.
+    /// A follower replica on another broker.
     Replica,
 }
 
-/// An epoch and where it ends.
+/// A leader epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The epoch.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Exclusive end of its records.
+    /// The exclusive end offset of the epoch's records.
     pub end: Offset,
 }
 
-/// Checks the epoch that a client believes in (Kafka's `checkCurrentLeaderEpoch`).
+/// Validates the leader epoch that a client sent (Kafka's `checkCurrentLeaderEpoch`).
 pub fn check_leader_epoch(claimed: LeaderEpoch, actual: LeaderEpoch) -> Result<(), FetchError> {
     match claimed {
         LeaderEpoch::NONE => Ok(()),
@@ -60,7 +60,8 @@ pub fn check_leader_epoch(claimed: LeaderEpoch, actual: LeaderEpoch) -> Result<(
     }
 }
 
-/// May this reader read at all? A replica is told what lets it try again (Kafka's `followerReplicaOrThrow`).
+/// Checks that this client may read. A replica gets a retriable error (Kafka's
+/// `followerReplicaOrThrow`).
 pub fn check_reader(
     reader: Reader,
     claimed: LeaderEpoch,
@@ -74,8 +75,8 @@ pub fn check_reader(
     }
 }
 
-/// Where an epoch ends: as the log `known`s it, or, if it is that of the leader and nothing has been written in it yet, at the
-/// end of the log.
+/// Returns the end of an epoch: `known`, from the leader epoch cache, or the log end offset if it
+/// is the current epoch and has no records yet.
 pub fn end_of_epoch(
     epoch: LeaderEpoch,
     known: Option<(LeaderEpoch, Offset)>,
@@ -86,14 +87,15 @@ pub fn end_of_epoch(
     Some(EpochEnd { epoch, end })
 }
 
-/// As [`end_of_epoch`], of a log that nobody has written to: epochs before the leader's have ended where it begins.
+/// Like [`end_of_epoch`], for a partition without a log. All epochs before the current one end at
+/// offset 0.
 pub fn end_of_epoch_unwritten(epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
     let has_ended = epoch != LeaderEpoch::NONE && epoch < leader_epoch;
     end_of_epoch(epoch, has_ended.then_some((epoch, Offset::ZERO)), leader_epoch, Offset::ZERO)
 }
 
-/// Where a consumer whose last record was written in `last_fetched_epoch` must go back to; `known_end` is the end of the
-/// largest epoch at or below that one. `None` if its log agrees with ours.
+/// Returns the diverging epoch to which a consumer must truncate, or `None` if its log matches.
+/// `known_end` is the end of the largest epoch at or below `last_fetched_epoch`.
 pub fn check_divergence(
     offset: Offset,
     last_fetched_epoch: LeaderEpoch,
@@ -111,21 +113,20 @@ pub fn check_divergence(
     Ok(diverges.then_some(known_end))
 }
 
-/// The bytes that a response has left.
+/// The bytes that a fetch response may still contain.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowance {
     left: usize,
-    /// Nothing has been read yet: the first batch is returned even if it is too large.
+    /// Nothing has been read yet, so the next batch is returned even if it exceeds the limits.
     first_batch_whole: bool,
 }
 
 impl Allowance {
-    /// All of `bytes_max`.
     pub fn new(bytes_max: usize) -> Self {
         Self { left: bytes_max, first_batch_whole: true }
     }
 
-    /// What the next partition may return, up to `end`; `None` if it may return nothing.
+    /// Returns the limit for the next partition, up to `end`, or `None` if it may return nothing.
     pub fn limit(&self, partition_bytes_max: usize, end: Offset) -> Option<ReadLimit> {
         let bytes_max = self.left.min(partition_bytes_max);
         let first_batch_whole = self.first_batch_whole;
@@ -136,7 +137,7 @@ impl Allowance {
         })
     }
 
-    /// A partition returned `bytes`.
+    /// Records that a partition returned `bytes`.
     pub fn took(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
         if bytes > 0 {
@@ -195,11 +196,15 @@ mod tests {
         let check = |offset, last, known| {
             check_divergence(Offset::new(offset), epoch(last), Offset::new(5), known)
         };
-        assert_eq!(check(10, -1, None), Ok(None), "not asked");
+        assert_eq!(check(10, -1, None), Ok(None), "no last fetched epoch");
         assert_eq!(check(10, 2, ends(2, 10)), Ok(None));
         assert_eq!(check(11, 2, ends(2, 10)), Ok(ends(2, 10)), "beyond the end of the epoch");
-        assert_eq!(check(8, 3, ends(2, 10)), Ok(ends(2, 10)), "an epoch that never was");
-        assert_eq!(check(4, 3, ends(2, 10)), Err(FetchError::OutOfRange), "below the log start");
+        assert_eq!(check(8, 3, ends(2, 10)), Ok(ends(2, 10)), "an unknown epoch");
+        assert_eq!(
+            check(4, 3, ends(2, 10)),
+            Err(FetchError::OutOfRange),
+            "below the log start offset"
+        );
         assert_eq!(check(8, 3, None), Err(FetchError::OutOfRange), "no epoch known");
     }
 }

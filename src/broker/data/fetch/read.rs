@@ -1,4 +1,4 @@
-//! One pass over the partitions of a fetch.
+//! One read pass over the partitions of a fetch.
 
 use std::io;
 use std::sync::Arc;
@@ -13,28 +13,30 @@ use crate::broker::registry::{Lookup, Readable};
 use crate::log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice};
 use crate::types::{LeaderEpoch, Offset};
 
-/// Partitions that one pass on an async thread reads from cached files: each takes some ten system calls.
+/// The most partitions that one pass on an async thread reads from the page cache. Each takes about
+/// ten system calls.
 const CACHED_READS_MAX: usize = 16;
 
-/// Where a pass may look.
+/// The sources that a pass may read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Depth {
-    /// Memory alone; never blocks.
+    /// The tail cache only. Never blocks.
     Memory,
-    /// Memory, and of the files what the page cache has; never blocks.
+    /// The tail cache and the page cache. Never blocks.
     Cached,
-    /// Files too; blocks.
+    /// Also the disk. Blocks.
     Files,
 }
 
-/// What a pass found.
+/// The result of one pass.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    /// In the order of the request; after a partition that needs files only what was read before it.
+    /// The results in request order, up to the first partition that needs files.
     pub(super) answers: FetchedPartitions,
-    /// Bytes of all records.
+    /// The total size of the records.
     pub(super) bytes: usize,
-    /// An error, a diverging epoch, records of a closed segment: nothing to wait for.
+    /// The fetch must not be delayed, because of an error, a diverging epoch, records from a sealed
+    /// segment, or the limit on open files.
     immediate: bool,
     whole: bool,
 }
@@ -47,7 +49,7 @@ enum PartitionRead {
     NeedsFiles,
 }
 
-/// Reads partition after partition.
+/// Reads the partitions in order.
 pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
     let mut allowance = Allowance::new(request.bytes_max);
     let answers = Vec::with_capacity(request.partitions.len());
@@ -82,8 +84,8 @@ pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
     attempt
 }
 
-/// True if the fetch begins before the segment that its partition's readable end is in. A read
-/// stops at the end of a segment, so waiting would add nothing (Kafka's `DelayedFetch`).
+/// Returns true if the fetch offset is in an earlier segment than the partition's readable end. A
+/// read stops at the end of a segment, so waiting would add nothing (Kafka's `DelayedFetch`).
 fn is_behind(asked: &FetchPartition, isolation: Isolation) -> bool {
     let ends = match &asked.partition {
         Lookup::Open(partition) => partition.ends(),
@@ -97,24 +99,25 @@ fn is_behind(asked: &FetchPartition, isolation: Isolation) -> bool {
 }
 
 impl Attempt {
-    /// True if this is the result of the fetch.
+    /// Returns true if this attempt can be sent as the response.
     pub(super) fn is_final(&self, request: &Fetch) -> bool {
         self.whole && self.satisfies(request)
     }
 
-    /// False if files must be asked first.
+    /// Returns false if some partition must first be read from files.
     pub(super) fn is_whole(&self) -> bool {
         self.whole
     }
 
-    /// True if there is nothing to wait for.
+    /// Returns true if the fetch has no reason to wait.
     pub(super) fn satisfies(&self, request: &Fetch) -> bool {
         self.immediate
             || request.wait.is_zero()
             || self.bytes >= request.bytes_min.min(request.bytes_max)
     }
 
-    /// True if a partition shows more by now, or is gone: another pass will find something else.
+    /// Returns true if a partition has changed or failed, so that another pass would give a
+    /// different result.
     pub(super) fn is_outdated(&self, request: &Fetch) -> bool {
         let changed = |(asked, answer): (&FetchPartition, &Result<Fetched, FetchError>)| {
             answer.as_ref().map_or(true, |fetched| has_changed(asked, fetched))
@@ -123,11 +126,11 @@ impl Attempt {
     }
 }
 
-/// True if reading the partition again would not give `since`.
+/// Returns true if reading the partition again would not return `since`.
 pub(super) fn has_changed(asked: &FetchPartition, since: &Fetched) -> bool {
     match &asked.partition {
         Lookup::Open(partition) => has_moved(partition, since),
-        // The request goes on calling it closed when somebody else has opened it.
+        // The lookup stays `Closed` even if another request has opened the log since.
         Lookup::Closed(closed) => match closed.readable() {
             Readable::Open(partition) => has_moved(&partition, since),
             Readable::Unwritten(_) => false,
@@ -167,7 +170,7 @@ fn read_partition(
             PartitionRead::Failed(FetchError::NOT_LEADER)
         }
         (Readable::OnDisk, Depth::Memory | Depth::Cached) => PartitionRead::NeedsFiles,
-        // It was tried to open it just before.
+        // Opening the log has just failed.
         (Readable::OnDisk, Depth::Files) => PartitionRead::Failed(FetchError::Storage),
         (Readable::Removed, _) => PartitionRead::Failed(FetchError::UnknownPartition),
     }
@@ -212,7 +215,7 @@ fn read_open(
     PartitionRead::Fetched(fetched)
 }
 
-/// An empty log.
+/// Reads a partition without a log, as if the log were empty.
 fn read_unwritten(
     request: &Fetch,
     asked: &FetchPartition,
@@ -230,7 +233,7 @@ fn read_unwritten(
     Ok(Fetched { aborted, diverging, ..Fetched::default() })
 }
 
-/// Everything that can be said without reading.
+/// Validates the request, and returns the parts of the response that need no read.
 fn check(
     partition: &Partition,
     reader: Reader,
@@ -277,7 +280,8 @@ fn read_records(
     }
 }
 
-/// What was aborted in `len` bytes from `from` on; `None` if files must be asked first.
+/// Returns the aborted transactions that overlap the `len` bytes starting at `from`, or `None` if
+/// that requires reading files.
 fn list_aborted(
     ends: &Ends,
     from: Offset,
@@ -294,11 +298,11 @@ fn list_aborted(
     }
 }
 
-/// What a reader hears whose read failed.
+/// Reports a failed read, and converts it to the error for the client.
 pub(in crate::broker) fn read_failed(partition: &Partition, error: ReadError) -> FetchError {
     match error {
         ReadError::OutOfRange { .. } => FetchError::OutOfRange,
-        // Deleting the topic moved its files under the reader.
+        // Topic deletion renamed the files during the read.
         ReadError::Io(_) if partition.is_retired() => FetchError::UnknownPartition,
         ReadError::Io(error) => {
             partition.free_descriptors_after(&error);

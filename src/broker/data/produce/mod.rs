@@ -1,11 +1,13 @@
-//! The produce use case: check, append, wait for the disk as far as the producer asked for it.
+//! Produce: validates batches, appends them, and waits for the sync that `acks` requires.
 //!
-//! Appends happen before [`Broker::produce`] returns, unless a log must be opened or a large compressed batch checked first;
-//! the reply may then wait for the sync thread. Requests of one connection so take effect in order while their replies wait.
-//! What belongs to a transaction takes a way of its own up to the append (`transactions::joining`).
+//! The appends happen before `produce` returns, unless a log must be opened or a large compressed
+//! batch validated first. Only the response may then wait for the sync thread, so the requests of a
+//! connection take effect in order while their responses are pending. Transactional batches pass
+//! through `verification` before the append.
 //!
-//! What is looked at in which order is Kafka's (`KafkaApis.handleProduceRequest`, `ReplicaManager.handleProduceAppend`): partition ·
-//! form of the batch · transaction · acks · internal topic · the batch in itself (`log/check`) · its producer.
+//! Checks run in Kafka's order (`KafkaApis.handleProduceRequest`,
+//! `ReplicaManager.handleProduceAppend`): partition, batch framing, transaction, acks, internal
+//! topic, batch contents, producer state.
 
 mod verification;
 
@@ -30,59 +32,59 @@ use crate::log::{
 };
 use crate::types::{Timestamp, TransactionVersion};
 
-/// Which replies a producer wants (`acks`).
+/// The acknowledgement that a producer requests (`acks`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// 0: none.
+    /// 0: no response.
     None,
-    /// 1: after the append.
+    /// 1: respond after the append.
     Leader,
-    /// −1: when the data is durable in the topic's mode.
+    /// -1: respond once the data is durable, as defined by the topic's durability mode.
     All,
-    /// Any other number: nothing is written.
+    /// Any other value: nothing is written.
     Undefined,
 }
 
 /// A Produce request whose partitions have been looked up.
 #[derive(Debug)]
 pub struct Produce {
-    /// Which replies are wanted.
+    /// The acknowledgement that the producer requests.
     pub acks: Acks,
-    /// Longest wait for the sync; the append stays.
+    /// The longest wait for the sync. A timeout does not undo the append.
     pub timeout: Duration,
-    /// Produce before v7 may not carry zstd.
+    /// False before Produce v7, which introduced zstd.
     pub zstd_allowed: bool,
     /// Set if the producer has a transactional id.
     pub transaction: Option<ProduceTransaction>,
-    /// One entry per partition, in the order of the request.
+    /// One entry per partition, in request order.
     pub batches: Vec<ProduceBatch>,
 }
 
-/// The transaction that batches of a request belong to.
+/// The transaction to which a request's batches belong.
 #[derive(Clone, Debug)]
 pub struct ProduceTransaction {
-    /// Whose.
+    /// The transactional id.
     pub id: TransactionalId,
-    /// The rules that the version of the request chooses.
+    /// The transaction protocol version, determined by the request version.
     pub version: TransactionVersion,
 }
 
 /// The batch for one partition.
 #[derive(Debug)]
 pub struct ProduceBatch {
-    /// Where it goes.
+    /// The target partition.
     pub partition: Lookup,
     /// The `records` field; empty if null.
     pub records: Bytes,
-    /// What lets it in if it belongs to a transaction, or why it may not come in.
+    /// The result of transaction verification.
     admission: Result<Admission, TransactionError>,
-    /// The header of a batch that belongs to the transaction of the request.
+    /// The batch header, if the batch belongs to the request's transaction.
     transactional: Option<BatchHeader>,
     is_of_internal_topic: bool,
 }
 
 impl ProduceBatch {
-    /// A batch as the producer sent it.
+    /// Wraps the records as the producer sent them.
     pub fn new(partition: Lookup, records: Bytes) -> Self {
         Self {
             partition,
@@ -93,13 +95,14 @@ impl ProduceBatch {
         }
     }
 
-    /// The same for a topic that the producer may not write to.
+    /// Marks the batch as addressed to an internal topic, to which the producer may not write.
     pub fn to_internal_topic(self) -> Self {
         Self { is_of_internal_topic: true, ..self }
     }
 
-    /// Why it does not come to the log, in Kafka's order: partition · form · transaction · acks · internal topic. `None` where the
-    /// way through the log tells the first three as well.
+    /// Rejects a batch with invalid acks or an internal topic. Errors that Kafka checks earlier
+    /// take precedence: partition, framing, transaction. For other batches this returns `None`, and
+    /// the append path reports those errors.
     fn refusal(&self, request: &Produce) -> Option<ProduceError> {
         let last = match request.acks {
             Acks::Undefined => ProduceError::UndefinedAcks,
@@ -115,42 +118,42 @@ impl ProduceBatch {
     }
 }
 
-/// Why a batch is not acknowledged.
+/// Why a batch was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum ProduceError {
-    /// There is no such partition.
+    /// The partition does not exist.
     #[error("there is no such partition")]
     UnknownPartition,
-    /// The batch is not acceptable.
+    /// The batch failed validation.
     #[error(transparent)]
     Rejected(#[from] BatchRejection),
     /// The log could not be opened.
     #[error(transparent)]
     Open(#[from] OpenPartitionError),
-    /// The log refused.
+    /// The append failed.
     #[error(transparent)]
     Append(#[from] PartitionAppendError),
-    /// The coordinator does not take the partition into the transaction.
-    #[error("the partition is no part of the transaction: {0}")]
+    /// The coordinator did not add the partition to the transaction, or did not verify it.
+    #[error("the partition is not part of the transaction: {0}")]
     Transaction(#[from] TransactionError),
-    /// Transactional batches of several producers: the whole request is refused.
+    /// The request has transactional batches of several producers, and is rejected as a whole.
     #[error("transactional batches of more than one producer")]
     SeveralProducers,
-    /// [`Acks::Undefined`].
+    /// The value of `acks` is invalid ([`Acks::Undefined`]).
     #[error("acks must be -1, 0 or 1")]
     UndefinedAcks,
-    /// The topic is a coordinator's to write to.
+    /// The topic is internal, so only its coordinator may write to it.
     #[error("the topic is internal")]
     InternalTopic,
-    /// Appended, but the sync failed.
+    /// The batch was appended, but the sync failed.
     #[error("the log directory went offline before the data was synced")]
     SyncFailed,
-    /// Appended, but not synced in time.
-    #[error("the sync took longer than the request allows")]
+    /// The batch was appended, but not synced within the timeout.
+    #[error("the sync did not complete within the request timeout")]
     TimedOut,
 }
 
-/// What became of each batch, in the order of the request.
+/// The result for each batch, in request order.
 pub type Produced = Vec<Result<Appended, ProduceError>>;
 
 impl DataPlane {
@@ -161,7 +164,7 @@ impl DataPlane {
         }
     }
 
-    /// Appends batches that have joined their transaction if they belong to one.
+    /// Appends batches whose transaction verification, if any, is complete.
     fn produce_admitted(self: &Arc<Self>, request: Produce) -> Step<Produced> {
         let now = Now { wall: self.env.clock.wall(), monotonic: self.env.clock.monotonic() };
         let probe = self.stalls.begin(now.monotonic, env::voluntary_switches);
@@ -184,7 +187,8 @@ impl DataPlane {
         self.reply(&request, appends)
     }
 
-    /// Goes on where something may take long or wait for the disk before the append: behind `appends`.
+    /// Appends the batches after those already in `appends` on the blocking pool, because they may
+    /// be slow or wait for the disk.
     fn produce_blocking(
         self: Arc<Self>,
         request: Produce,
@@ -207,7 +211,8 @@ impl DataPlane {
         })
     }
 
-    /// Queues the syncs that the appends call for and answers at once or when the disk has what must be there.
+    /// Requests the syncs that the appends need, and responds either immediately or once the
+    /// required data is durable.
     fn reply(self: &Arc<Self>, request: &Produce, appends: Vec<AppendResult>) -> Step<Produced> {
         let mut tally = metrics::Appends::default();
         for (batch, append) in request.batches.iter().zip(&appends) {
@@ -215,7 +220,7 @@ impl DataPlane {
         }
         tally.count_in(&self.metrics);
         let acks = request.acks;
-        // After all appends of the request: they shall form one group.
+        // Request the syncs only after all appends, so that they form one group.
         for append in appends.iter().flatten() {
             if append.need > SyncNeed::None {
                 append.partition.queue_sync();
@@ -232,21 +237,21 @@ impl DataPlane {
         let (this, timeout) = (Arc::clone(self), request.timeout);
         Step::later(async move {
             let _waiting = Waiting::begin(&this.metrics.acks_waiting);
-            // What the time-out leaves unsynced shows in the partitions.
+            // After a timeout, each partition's synced offset shows what is still unsynced.
             let _ = this.env.clock.timeout(timeout, wait.settled()).await;
             appends.into_iter().map(|append| settle(append?, acks)).collect()
         })
     }
 }
 
-/// A request that has been on an async thread for this long goes on on the blocking pool.
+/// A request that has run on an async thread for this long continues on the blocking pool.
 const INLINE_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// The clock is read before every so many batches of a request.
+/// The clock is read once per this many batches of a request.
 const BATCHES_PER_CLOCK_READ: usize = 16;
 
 /// Counts the invalid records that a response lists. A compressed batch of a few hundred bytes can
-/// have a thousand, so beyond [`Self::MAX`] each batch lists only its first.
+/// contain a thousand, so beyond [`Self::MAX`] each batch lists only its first.
 #[derive(Default)]
 struct ListedRecordErrors(usize);
 
@@ -267,14 +272,14 @@ impl ListedRecordErrors {
     }
 }
 
-/// The time of a request.
+/// The clock readings at the start of a request.
 #[derive(Clone, Copy, Debug)]
 struct Now {
     wall: Timestamp,
     monotonic: Duration,
 }
 
-/// One append on its way to a reply.
+/// A completed append whose response may be pending.
 #[derive(Debug)]
 struct Append {
     partition: Arc<Partition>,
@@ -284,8 +289,8 @@ struct Append {
 
 type AppendResult = Result<Append, ProduceError>;
 
-/// Appends on an async thread; `None` if it may take long: a log must be opened or prepared first, the batch is large, the
-/// disk was seen to stall just now.
+/// Appends on an async thread. Returns `None` if the append may be slow: the log must be opened or
+/// prepared, the batch is large, or the disk has stalled recently.
 fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<AppendResult> {
     if let Some(refusal) = batch.refusal(request) {
         return Some(Err(refusal));
@@ -304,7 +309,7 @@ fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<Ap
     Some(append(partition, checked, batch.admission, now.wall))
 }
 
-/// As [`append_inline`], on a thread that may wait.
+/// Like [`append_inline`], on a thread that may block.
 fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> AppendResult {
     if let Some(refusal) = batch.refusal(request) {
         return Err(refusal);
@@ -320,7 +325,8 @@ fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> A
     append(&partition, check_batch(&batch.records, &rules, now), batch.admission, now)
 }
 
-/// True if the first append of the leader's epoch may have to wait for the disk.
+/// Returns true if the next append may block, because it is the first of the leader epoch or the
+/// log's files are closed.
 fn is_unprepared(lookup: &Lookup) -> bool {
     match lookup {
         Lookup::Open(partition) => !partition.is_prepared(),

@@ -1,10 +1,12 @@
-//! Lets batches into their transaction (the part of Kafka's `ReplicaManager.handleProduceAppend` before the append, and its
-//! `AddPartitionsToTxnManager`; KIP-890).
+//! Transaction verification before an append (KIP-890; the first part of Kafka's
+//! `ReplicaManager.handleProduceAppend`, and its `AddPartitionsToTxnManager`).
 //!
-//! A batch comes in where its producer's transaction is open, which costs one look under the partition's lock; one of an older epoch
-//! than the partition has seen is refused there. For all other partitions of the request the coordinator is asked at once, while
-//! the connection's next request waits: version 1 verifies that they were added, version 2 adds them. The guard that was taken
-//! before the question goes with the batch, so that an answer which a marker has overtaken opens no transaction.
+//! A batch is admitted if its producer's transaction is already open in the partition, which takes
+//! one check under the partition's lock. That check also rejects a stale producer epoch. All other
+//! partitions of the request go to the coordinator in one call, while the connection's next request
+//! waits: transaction version 1 verifies that they were added, and version 2 adds them. The batch
+//! carries the verification guard taken before the call, so a response that a transaction marker
+//! has overtaken cannot open a transaction.
 
 use std::sync::Arc;
 
@@ -17,28 +19,28 @@ use crate::log::batch::BatchHeader;
 use crate::log::{Admission, JoinGuard, StaleEpoch, check_form};
 use crate::types::{ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion};
 
-/// So often the coordinator is asked anew because a marker came before its answer. Once is usual where a producer begins the
-/// next transaction at once.
+/// How often verification is repeated because a marker arrived before the coordinator's response.
+/// Once is normal when a producer starts its next transaction immediately.
 const VOIDED_MAX: usize = 3;
 
-/// Who wants to write in which transaction.
+/// A producer and the transaction in which it writes.
 #[derive(Clone, Debug)]
 struct Writer {
     producer: ProducerIdAndEpoch,
     transaction: ProduceTransaction,
 }
 
-/// A partition where the transaction is not open yet.
+/// A partition in which the transaction is not open yet.
 #[derive(Debug, PartialEq, Eq)]
 struct Join {
-    /// Which batch of the request.
+    /// The index of the batch in the request.
     batch: usize,
     partition: TopicPartition,
     guard: JoinGuard,
 }
 
 impl DataPlane {
-    /// Has partitions join the transaction as far as they must, then appends.
+    /// Verifies the transaction where necessary, then appends.
     pub(super) fn produce_in_transaction(
         self: &Arc<Self>,
         mut request: Produce,
@@ -88,7 +90,8 @@ impl DataPlane {
         })
     }
 
-    /// Asks the coordinator, and asks again if it has no place for one more that waits for the transaction before to end.
+    /// Verifies the partitions with the coordinator. In version 2, retries while the coordinator
+    /// cannot queue another request to wait for the previous transaction.
     async fn join(
         self: &Arc<Self>,
         batches: &mut [ProduceBatch],
@@ -110,7 +113,8 @@ impl DataPlane {
                 self.env.clock.sleep(self.settings.add_partitions_to_txn_retry_backoff).await;
             }
             let again = begin_joins(batches, writer, clock.wall());
-            // The transaction before ended while the coordinator had this one wait: its marker has voided the guards.
+            // If the previous transaction ended while the coordinator held this request, its marker
+            // has invalidated the guards.
             let is_void = verdicts.iter().all(Result::is_ok) && again != joins;
             voided += usize::from(is_void);
             if !(is_busy || is_void && voided <= VOIDED_MAX) {
@@ -134,7 +138,7 @@ impl DataPlane {
     }
 }
 
-/// What the coordinator says of each partition goes with its batch.
+/// Stores the coordinator's result for each partition in its batch.
 fn settle(
     batches: &mut [ProduceBatch],
     joins: &[Join],
@@ -151,15 +155,16 @@ fn settle(
     }
 }
 
-/// True for what only takes time: the batch is sent again, and the order of those that wait with it must be known then.
+/// Returns true for transient errors. The producer resends the batch, so the verification state
+/// must be kept to preserve the order of the batches that wait with it.
 fn may_come_again(error: TransactionError) -> bool {
     matches!(error, TransactionError::ConcurrentTransactions | TransactionError::NotAvailable)
 }
 
-/// Transactional batches of more than one producer, or of several epochs.
+/// The request has transactional batches of several producers or epochs.
 struct SeveralProducers;
 
-/// The producer of the transactional batches, if there are any.
+/// Returns the producer of the transactional batches, if there are any.
 fn producer_of(batches: &[ProduceBatch]) -> Result<Option<ProducerIdAndEpoch>, SeveralProducers> {
     let mut producers = batches
         .iter()
@@ -173,7 +178,8 @@ fn producer_of(batches: &[ProduceBatch]) -> Result<Option<ProducerIdAndEpoch>, S
     }
 }
 
-/// The header of a transactional batch with somewhere to go. Whether its records are good is checked later.
+/// Returns the header of a transactional batch for a known partition. Its records are validated
+/// later.
 fn transactional_header(batch: &ProduceBatch, zstd_allowed: bool) -> Option<BatchHeader> {
     if matches!(batch.partition, Lookup::Unknown) {
         return None;
@@ -183,7 +189,7 @@ fn transactional_header(batch: &ProduceBatch, zstd_allowed: bool) -> Option<Batc
 }
 
 /// Opens the logs of transactional batches. After a failure the append must not open the log
-/// either: its batch has not been verified, and would be refused with INVALID_TXN_STATE. Blocks.
+/// either, because its batch is unverified and would be rejected with INVALID_TXN_STATE. Blocks.
 fn with_open_partitions(mut request: Produce) -> Produce {
     for batch in &mut request.batches {
         if let Lookup::Closed(closed) = &batch.partition
@@ -196,8 +202,9 @@ fn with_open_partitions(mut request: Produce) -> Produce {
     request
 }
 
-/// Where the transaction is not open yet. Where a newer epoch of the producer has been, the coordinator is not asked: that is told
-/// whatever else is wrong.
+/// Starts verification in each partition where the transaction is not open yet. If a partition has
+/// seen a newer epoch of the producer, the batch is fenced without calling the coordinator, and
+/// that error takes precedence.
 fn begin_joins(batches: &mut [ProduceBatch], writer: &Writer, now: Timestamp) -> Vec<Join> {
     let begin = |(at, batch): (usize, &mut ProduceBatch)| {
         let Lookup::Open(partition) = &batch.partition else { return None };

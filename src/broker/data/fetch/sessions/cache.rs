@@ -1,4 +1,4 @@
-//! The bounded set of sessions.
+//! The bounded cache of fetch sessions, and its eviction policy.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use super::NO_SESSION;
 use super::session::Session;
 use crate::env::{BytePermit, Random};
 
-/// A session that was not used for this long gives its place to any other, and one that is older than this to a larger one
-/// (Kafka's `min.incremental.fetch.session.eviction.ms`).
+/// A session unused for this long can be evicted by any new session, and a session older than this
+/// by a larger one (Kafka's `min.incremental.fetch.session.eviction.ms`).
 const EVICTION_AGE: Duration = Duration::from_secs(120);
 
-/// A session that was not used for this long gives its memory to whoever needs it.
+/// A session unused for this long is evicted when memory is needed.
 const IDLE_AGE: Duration = Duration::from_secs(10);
 
-/// Sessions by id, at most `slots`.
+/// Holds at most `slots` sessions, by id.
 #[derive(Debug)]
 pub(super) struct SessionCache {
     slots: usize,
@@ -41,12 +41,13 @@ impl SessionCache {
         self.sessions.remove(&id);
     }
 
-    /// True if a session of `partitions` can have a slot; another one may be evicted for it.
+    /// Returns true if a slot is available for a session with this many partitions, evicting
+    /// another session if allowed.
     pub(super) fn has_slot_for(&mut self, partitions: usize, now: Duration) -> bool {
         self.sessions.len() < self.slots || self.evict_for(partitions, now)
     }
 
-    /// Gives the session an id; 0 if its slot has been taken meanwhile.
+    /// Inserts a session and returns its id, or 0 if the slot has been taken in the meantime.
     pub(super) fn insert(&mut self, mut session: Session, random: &dyn Random) -> i32 {
         if self.sessions.len() >= self.slots {
             return NO_SESSION;
@@ -57,7 +58,7 @@ impl SessionCache {
         id
     }
 
-    /// Grows `memory` to `bytes`, evicting idle sessions as needed, the least recently used first.
+    /// Grows `memory` to `bytes`, evicting idle sessions as needed, least recently used first.
     pub(super) fn grow(&mut self, memory: &mut BytePermit, bytes: usize, now: Duration) -> bool {
         if memory.try_grow(bytes) {
             return true;
@@ -72,7 +73,7 @@ impl SessionCache {
         self.idle(now).into_iter().for_each(|(_, id)| self.remove(id));
     }
 
-    /// Idle sessions in the order of their last use. One that is locked is in use.
+    /// Returns the idle sessions, least recently used first. A locked session is in use.
     fn idle(&self, now: Duration) -> Vec<(Duration, i32)> {
         let last_used = |(&id, session): (_, &Arc<Mutex<Session>>)| {
             session.try_lock().map(|session| (session.last_used, id))
@@ -83,7 +84,7 @@ impl SessionCache {
         idle
     }
 
-    /// Random, so that a client cannot hit the session of another by counting.
+    /// Ids are random, so that a client cannot guess another client's session.
     fn new_id(&self, random: &dyn Random) -> i32 {
         loop {
             let id = (random.next_u64() & 0x7fff_ffff) as i32;
@@ -93,7 +94,8 @@ impl SessionCache {
         }
     }
 
-    /// Makes room for a session of `partitions`. Looks at all sessions, but only when the cache is full.
+    /// Tries to evict a session in favor of one with this many partitions. This scans all sessions,
+    /// but runs only when the cache is full.
     fn evict_for(&mut self, partitions: usize, now: Duration) -> bool {
         let mut least_used: Option<(Duration, i32)> = None;
         let mut smallest_old: Option<(usize, i32)> = None;

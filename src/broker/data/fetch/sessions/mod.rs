@@ -1,16 +1,20 @@
 //! Incremental fetch sessions (KIP-227; Kafka's `FetchSession.scala`).
 //!
-//! A client that fetches the same partitions again and again tells them once: the broker remembers them in a session, the
-//! client sends changes and gets back what is new. A fetch begins with [`FetchSessions::begin`], which says what to read, and
-//! ends with [`SessionFetch::finish`], which says what to send.
+//! A client that repeatedly fetches the same partitions lists them once. The broker stores them in
+//! a session; the client then sends only changes, and receives only the partitions that have
+//! changed. [`FetchSessions::begin`] returns what to read, and [`SessionFetch::finish`] returns
+//! what to send.
 //!
-//! The cache holds a limited number of sessions. A full one gives a place away if its least used session has not been used for
-//! two minutes, or if one that is older than that is smaller than the new one; else the client goes without a session.
+//! The cache holds a limited number of sessions. When it is full, a new session evicts one that has
+//! been unused for two minutes, or a smaller one that is older than that. Otherwise the client gets
+//! no session.
 //!
-//! Sessions count against their pool of the byte budget. When it is full, idle sessions are
-//! evicted; if that is not enough, a new session is not opened and one that grows is closed.
+//! Sessions are charged to their own pool of the memory budget. When the pool is full, idle
+//! sessions are evicted. If that is not enough, a new session is not opened, and a growing session
+//! is closed.
 //!
-//! Locks: the cache for begin and finish, each session for itself; both only for the moment, never across a read.
+//! The cache and each session have their own lock. Both are held only briefly, and never during a
+//! read.
 
 mod cache;
 mod session;
@@ -28,18 +32,18 @@ use crate::env::{ByteBudget, BytePermit, Pool, Random};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
-/// Id of "no session".
+/// The session id that means "no session".
 pub const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
-/// Memory that a fetch takes for each partition that it reads.
+/// The memory that a fetch is charged for each partition that it reads.
 const READ_BYTES: usize = 1024;
 
-/// So many partitions of a session are read whatever memory there is.
+/// This many partitions of a session are read even if no memory is available.
 const UNCOUNTED_READS_MAX: usize = 32;
 
-/// A topic as the client names it: by id from Fetch v13 on.
+/// A topic as the client identifies it: by name, or by id from Fetch v13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SessionTopic {
     /// By name.
@@ -48,99 +52,104 @@ pub enum SessionTopic {
     Id(TopicId),
 }
 
-/// A partition as the client names it.
+/// A partition as the client identifies it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SessionPartition {
-    /// Its topic.
+    /// The topic.
     pub topic: SessionTopic,
-    /// Its number.
+    /// The partition index.
     pub partition: PartitionIndex,
 }
 
-/// What a client wants from a partition.
+/// A client's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionAsk {
-    /// First offset wanted.
+    /// The fetch offset.
     pub offset: Offset,
-    /// Epoch that the client believes in; −1 for none.
+    /// The leader epoch known to the client, or -1.
     pub current_leader_epoch: LeaderEpoch,
-    /// Epoch of the last record that the client has; −1 for none.
+    /// The epoch of the last record that the client fetched, or -1.
     pub last_fetched_epoch: LeaderEpoch,
-    /// Most bytes.
+    /// The size limit for this partition.
     pub bytes_max: i32,
 }
 
 /// The session part of a Fetch request.
 #[derive(Clone, Debug)]
 pub struct SessionRequest {
-    /// 0 for none.
+    /// The session id, or 0 for none.
     pub session_id: i32,
-    /// 0 for a full fetch that may open a session, −1 for one that closes it, else the next epoch of the session.
+    /// The session epoch: 0 for a full fetch that may open a session, -1 for one that closes it, or
+    /// else the session's next epoch.
     pub epoch: i32,
-    /// The request names topics by id.
+    /// The request identifies topics by id.
     pub uses_topic_ids: bool,
-    /// Partitions asked for, or changed in the session.
+    /// The requested partitions; in an incremental fetch, those that were added or changed.
     pub asked: Vec<(SessionPartition, SessionAsk)>,
-    /// Partitions that leave the session.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<SessionPartition>,
 }
 
-/// Why a request does not fit its session; the response carries the error and no topics.
+/// Why a request does not match its session. The response carries the error and no topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// FETCH_SESSION_ID_NOT_FOUND: never there, or evicted.
+    /// FETCH_SESSION_ID_NOT_FOUND: the session never existed or was evicted.
     #[error("there is no such fetch session")]
     NotFound,
     /// INVALID_FETCH_SESSION_EPOCH: a request was lost or repeated.
-    #[error("the fetch session is at another epoch")]
+    #[error("the fetch session epoch is invalid")]
     WrongEpoch,
-    /// FETCH_SESSION_TOPIC_ID_ERROR: names and ids in one session.
-    #[error("the fetch session names topics differently")]
+    /// FETCH_SESSION_TOPIC_ID_ERROR: the session mixes topic names and ids.
+    #[error("the fetch session mixes topic names and ids")]
     TopicIds,
 }
 
-/// What decides whether a partition is new to the client.
+/// The parts of a partition's result that determine whether it is included in an incremental
+/// response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Bytes of records.
+    /// The size of the records.
     pub bytes: usize,
-    /// High watermark; −1 with an error.
+    /// The high watermark, or -1 on error.
     pub high_watermark: Offset,
-    /// Log start; −1 with an error.
+    /// The log start offset, or -1 on error.
     pub log_start: Offset,
-    /// An error or a diverging epoch: always sent.
+    /// Whether the partition is included even if nothing has changed.
     pub must_send: MustSend,
 }
 
-/// Whether an answer is sent whatever the client knows.
+/// Whether a partition is included in the response regardless of what the client was last sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MustSend {
-    /// Only if it is new.
+    /// Only if it has changed.
     IfNew,
-    /// The client's log diverges.
+    /// Always, because the client's log has diverged.
     Diverging,
-    /// An error; what the client knows is forgotten, so that the partition is sent again when the error is gone.
+    /// Always, because of an error. The last sent offsets are reset, so that the partition is sent
+    /// again once the error clears.
     Error,
 }
 
-/// What decides the result of a read beside the partition and the client's position in it.
+/// The inputs to a read other than the partition and the client's position in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Conditions {
     pub(crate) isolation: Option<Isolation>,
     pub(crate) reader: Option<Reader>,
-    /// A log directory that goes offline does not tell each of its partitions.
+    /// Included because a log directory that goes offline does not notify each of its partitions.
     pub(crate) offline_directories: usize,
 }
 
-/// What a session needs to know of the partitions that a fetch has read, by their index in it.
+/// What a session needs to know about the partitions that a fetch has read, by their index in the
+/// fetch.
 pub(in crate::broker) trait Readings {
-    /// The topic that was read; `None` if there is none.
+    /// Returns the id of the topic that was read, or `None` if it does not exist.
     fn topic_id(&self, index: usize) -> Option<TopicId>;
-    /// A watch on the partition, if reading it again would give nothing new until that reports.
+    /// Returns a watch on the partition, if reading it again would return nothing new until the
+    /// watch fires.
     fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch>;
 }
 
-/// Nothing is known, so every partition is read each time.
+/// Watches nothing, so every partition is read in every fetch.
 struct Unwatched;
 
 impl Readings for Unwatched {
@@ -153,19 +162,19 @@ impl Readings for Unwatched {
     }
 }
 
-/// All sessions of a broker.
+/// The fetch session cache of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
     cache: Arc<Mutex<SessionCache>>,
     pool: Arc<ByteBudget>,
-    /// For the partitions that a fetch reads without its request naming them.
+    /// The pool for reading the partitions that a request does not list itself.
     reads: Arc<ByteBudget>,
 }
 
-/// A fetch on its way.
+/// A fetch in progress, with its session.
 #[derive(Debug)]
 pub struct SessionFetch {
-    /// What to read, in order.
+    /// The partitions to read, in order.
     pub partitions: Vec<(SessionPartition, SessionAsk)>,
     kind: Kind,
 }
@@ -182,14 +191,14 @@ struct Incremental {
     session: Arc<Mutex<Session>>,
     changes: Arc<Changes>,
     epoch: i32,
-    /// Covers reading the partitions.
+    /// The memory charged for reading the partitions.
     memory: BytePermit,
-    /// Some active partitions are left to the next fetch, so this one must not wait.
+    /// Some active partitions are left for the next fetch, so this one must not be delayed.
     is_partial: bool,
 }
 
 impl Incremental {
-    /// The active partitions of `session`, or as many of them as there is memory to read.
+    /// Returns the active partitions of `session`, or as many as there is memory to read.
     fn select(&mut self, session: &Session) -> Vec<(SessionPartition, SessionAsk)> {
         let active = session.active();
         let mut count = active.len();
@@ -201,31 +210,31 @@ impl Incremental {
     }
 }
 
-/// What to send.
+/// The session part of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionReply {
-    /// Goes into the response; 0 for none.
+    /// The session id, or 0 for none.
     pub session_id: i32,
-    /// Whether the partition at this place of [`SessionFetch::partitions`] is part of the response.
+    /// Which entries of [`SessionFetch::partitions`] are included in the response.
     pub included: Included,
 }
 
-/// Which partitions are part of a response.
+/// The partitions included in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Included {
-    /// Every one.
+    /// All partitions.
     All,
-    /// Those marked.
+    /// Those whose flag is true.
     Marked(Vec<bool>),
 }
 
 impl FetchSessions {
-    /// A cache of `slots` sessions; 0 turns sessions off.
+    /// Creates a cache for `slots` sessions; 0 disables sessions.
     pub fn new(slots: usize) -> Self {
         Self::within(slots, &ByteBudget::new(usize::MAX))
     }
 
-    /// As [`FetchSessions::new`], counted against `budget`.
+    /// Like [`FetchSessions::new`], with the memory charged to `budget`.
     pub(in crate::broker) fn within(slots: usize, budget: &ByteBudget) -> Self {
         Self {
             cache: Arc::new(Mutex::new(SessionCache::new(slots))),
@@ -257,7 +266,8 @@ impl FetchSessions {
         self.begin_under(request, Conditions::default(), now)
     }
 
-    /// As [`FetchSessions::begin`]. Idle partitions are left out while `conditions` stay the same.
+    /// Like [`FetchSessions::begin`]. Idle partitions are skipped as long as `conditions` are
+    /// unchanged.
     pub(crate) fn begin_under(
         &self,
         request: SessionRequest,
@@ -279,12 +289,12 @@ impl FetchSessions {
         Ok(SessionFetch { partitions: request.asked, kind })
     }
 
-    /// Number of sessions.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.cache.lock().len()
     }
 
-    /// True without any session.
+    /// Returns true if there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -306,7 +316,7 @@ impl FetchSessions {
         }
         let bytes = locked.bytes_with(&request.asked);
         if bytes > self.pool.limit_bytes() || !cache.grow(&mut locked.memory, bytes, now) {
-            // The client starts again with a full fetch, which is answered without a session.
+            // The client starts again with a full fetch, which is served without a session.
             cache.remove(request.session_id);
             return Err(SessionError::NotFound);
         }
@@ -321,7 +331,7 @@ impl FetchSessions {
         locked.epoch = next_epoch(locked.epoch);
         locked.set_conditions(conditions);
         locked.activate_changed();
-        // A fetch that still waits in the session has been given up by its client.
+        // The client has abandoned any fetch that is still waiting in the session.
         locked.changes.wake();
         let mut fetch = Incremental {
             session: Arc::clone(&session),
@@ -349,8 +359,8 @@ impl FetchSessions {
 }
 
 impl SessionFetch {
-    /// Takes note of what was read: `answers` belongs to `self.partitions`. Opens a session for a full fetch if there is
-    /// room. `now` is monotonic.
+    /// Records the results of the read, one for each of `self.partitions`. For a full fetch, opens
+    /// a session if the cache has capacity. `now` is monotonic.
     pub fn finish(
         self,
         sessions: &FetchSessions,
@@ -361,8 +371,8 @@ impl SessionFetch {
         self.record(sessions, answers, &Unwatched, now, random)
     }
 
-    /// As [`SessionFetch::finish`]; partitions that `readings` finds idle are not read again until
-    /// they change.
+    /// Like [`SessionFetch::finish`]. Partitions that `readings` finds idle are not read again
+    /// until they change.
     pub(in crate::broker) fn record(
         &self,
         sessions: &FetchSessions,
@@ -371,7 +381,7 @@ impl SessionFetch {
         now: Duration,
         random: &dyn Random,
     ) -> Result<SessionReply, SessionError> {
-        debug_assert_eq!(self.partitions.len(), answers.len(), "one answer for each partition");
+        debug_assert_eq!(self.partitions.len(), answers.len(), "each partition has one result");
         let session_id = match &self.kind {
             Kind::Sessionless => NO_SESSION,
             &Kind::Full { uses_topic_ids, conditions } => {
@@ -383,7 +393,7 @@ impl SessionFetch {
             }
             Kind::Incremental(fetch) => {
                 let mut session = fetch.session.lock();
-                // Another request of the session has begun meanwhile: this one was given up by its client.
+                // A newer request has started in the session, so the client has abandoned this one.
                 if session.epoch != fetch.epoch {
                     return Err(SessionError::WrongEpoch);
                 }
@@ -401,7 +411,7 @@ impl SessionFetch {
         Ok(SessionReply { session_id, included: Included::All })
     }
 
-    /// False if there is nothing to wait for, or something to read that this fetch leaves out.
+    /// Returns false if there is nothing to wait for, or if this fetch skips readable partitions.
     pub(in crate::broker) fn may_wait(&self) -> bool {
         match &self.kind {
             Kind::Incremental(fetch) => !fetch.is_partial,
@@ -409,7 +419,7 @@ impl SessionFetch {
         }
     }
 
-    /// Where the idle partitions of its session report.
+    /// Returns where the session's idle partitions report their changes.
     pub(in crate::broker) fn changes(&self) -> Option<&Changes> {
         match &self.kind {
             Kind::Incremental(fetch) => Some(&fetch.changes),
@@ -417,7 +427,8 @@ impl SessionFetch {
         }
     }
 
-    /// Adds the partitions that have changed meanwhile; true if the fetch is not what it was.
+    /// Adds the partitions that have changed in the meantime. Returns true if the fetch must be
+    /// rebuilt.
     pub(in crate::broker) fn refresh(&mut self) -> bool {
         let Kind::Incremental(fetch) = &mut self.kind else { return false };
         let session = Arc::clone(&fetch.session);
@@ -434,7 +445,7 @@ impl SessionFetch {
     }
 }
 
-/// Epochs go from 1 to the largest number and start again at 1.
+/// Epochs count from 1 and wrap around to 1.
 fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }

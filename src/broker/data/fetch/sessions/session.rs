@@ -1,8 +1,8 @@
-//! One session: the partitions that the client and the broker both know of.
+//! One fetch session: the partitions that the client and the broker have agreed on.
 //!
-//! A partition is *active* or *idle*. Fetches read the active ones, in the order of their ranks. An
-//! idle one had nothing to read and holds a watch, whose report makes it active again. No operation
-//! here but the creation of a session and a change of its [`Conditions`] visits idle partitions.
+//! A partition is *active* or *idle*. Fetches read the active ones in rank order. An idle one had
+//! nothing to read, and holds a watch that reactivates it. Idle partitions are visited only when
+//! the session is created or its [`ReadConditions`] change.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,18 +15,19 @@ use crate::broker::partition::{Changes, Watch, Watcher};
 use crate::env::BytePermit;
 use crate::types::{Offset, TopicId};
 
-/// Memory of a session without partitions.
+/// The memory charged for a session without partitions.
 const SESSION_BYTES: usize = 1024;
 
-/// Memory of one partition: its entry, the two indexes, its watch, and spare capacity of each.
+/// The memory charged per partition: its entry, the two indexes, its watch, and the spare capacity
+/// of each.
 const PARTITION_BYTES: usize = 384;
 
-/// What the broker remembers for one client.
+/// The broker's state for one client's session.
 #[derive(Debug)]
 pub(super) struct Session {
-    /// Its id; set by the cache.
+    /// Assigned by the cache.
     pub(super) id: i32,
-    /// Epoch that the next request must carry.
+    /// The epoch that the next request must carry.
     pub(super) epoch: i32,
     pub(super) uses_topic_ids: bool,
     pub(super) created: Duration,
@@ -35,7 +36,7 @@ pub(super) struct Session {
     /// Grown before partitions are added.
     pub(super) memory: BytePermit,
     conditions: Conditions,
-    /// Places in `cached` by rank.
+    /// The positions in `cached` of the active partitions, by rank.
     active: BTreeMap<u64, u32>,
     next_rank: u64,
     places: HashMap<SessionPartition, u32>,
@@ -48,25 +49,26 @@ pub(super) struct Session {
 struct Cached {
     partition: SessionPartition,
     ask: SessionAsk,
-    /// As last sent; −1 before.
+    /// The value last sent, or -1.
     high_watermark: Offset,
     log_start: Offset,
-    /// The topic that it was last read from.
+    /// The id of the topic that was last read.
     topic_id: Option<TopicId>,
-    /// The client has sent `ask` since then.
+    /// The client has sent `params` since that read.
     is_restated: bool,
-    /// Partitions that were sent records get the highest, so that a small limit starves nobody.
+    /// A partition that returns records gets the highest rank, so that a small size limit starves
+    /// no partition.
     rank: u64,
-    /// Set while it is idle.
+    /// Set while the partition is idle.
     watch: Option<Watch>,
 }
 
-/// A name in the session now belongs to another topic than the one that its position is in.
+/// A topic name in the session now refers to a different topic than the one that its fetch offset
+/// belongs to.
 #[derive(Debug)]
 pub(super) struct TopicRecreated;
 
 impl Session {
-    /// An empty session.
     pub(super) fn new(
         uses_topic_ids: bool,
         conditions: Conditions,
@@ -99,7 +101,7 @@ impl Session {
         self.places.len()
     }
 
-    /// The memory that it takes once `asked` has been added.
+    /// Returns the session's memory after adding `requested`.
     pub(super) fn bytes_with(&self, asked: &[(SessionPartition, SessionAsk)]) -> usize {
         let (mut places, mut name_bytes) = (self.len(), self.name_bytes);
         for (partition, _) in asked.iter().filter(|(asked, _)| !self.places.contains_key(asked)) {
@@ -109,7 +111,7 @@ impl Session {
         SESSION_BYTES + places.max(self.cached.len()) * PARTITION_BYTES + name_bytes
     }
 
-    /// Applies the changes that a request brings.
+    /// Applies the partition changes of a request.
     pub(super) fn update(
         &mut self,
         asked: &[(SessionPartition, SessionAsk)],
@@ -130,7 +132,7 @@ impl Session {
         forgotten.iter().for_each(|partition| self.forget(partition));
     }
 
-    /// What was idle under other conditions may not be idle under these.
+    /// Activates all partitions if the conditions have changed, because idleness depends on them.
     pub(super) fn set_conditions(&mut self, conditions: Conditions) {
         if std::mem::replace(&mut self.conditions, conditions) != conditions {
             for place in (0..).take(self.cached.len()) {
@@ -139,7 +141,7 @@ impl Session {
         }
     }
 
-    /// Activates the partitions that have reported a change; true if there were any.
+    /// Activates the partitions that have reported a change. Returns true if there were any.
     pub(super) fn activate_changed(&mut self) -> bool {
         let changed = self.changes.take();
         for &place in &changed {
@@ -148,16 +150,17 @@ impl Session {
         !changed.is_empty()
     }
 
-    /// What to read, in order.
+    /// Returns the partitions to read, in order.
     pub(super) fn active(&self) -> impl ExactSizeIterator<Item = (SessionPartition, SessionAsk)> {
         self.active.values().map(|&place| {
-            let cached = self.cached[place as usize].as_ref().expect("an active place is in use");
+            let cached =
+                self.cached[place as usize].as_ref().expect("an active position is occupied");
             (cached.partition.clone(), cached.ask)
         })
     }
 
-    /// Which answers are new to the client; remembers them as sent. Partitions for which
-    /// `goes_last` holds are read last next time.
+    /// Returns which results are new to the client, and records them as sent. Partitions for which
+    /// `goes_last` holds move to the end of the read order.
     pub(super) fn take_note(
         &mut self,
         partitions: &[(SessionPartition, SessionAsk)],
@@ -230,7 +233,7 @@ impl Session {
     }
 }
 
-/// Counted for each partition: added one by one, they share no copy of the name.
+/// Charged per partition, because partitions that are added separately do not share the name.
 fn name_len(partition: &SessionPartition) -> usize {
     match &partition.topic {
         SessionTopic::Name(name) => name.len(),
@@ -239,8 +242,9 @@ fn name_len(partition: &SessionPartition) -> usize {
 }
 
 impl Cached {
-    /// Notes the topic that it was read from. Nothing of a deleted topic applies to its successor:
-    /// neither what the client was sent, nor a position that the client has not stated again.
+    /// Records the topic that was read. Nothing from a deleted topic applies to a new topic of the
+    /// same name: neither what the client was sent, nor a fetch offset that the client has not sent
+    /// again.
     fn read_from(&mut self, topic_id: Option<TopicId>) -> Result<(), TopicRecreated> {
         let is_restated = std::mem::take(&mut self.is_restated);
         let Some(topic_id) = topic_id else { return Ok(()) };
@@ -251,14 +255,14 @@ impl Cached {
         if is_restated { Ok(()) } else { Err(TopicRecreated) }
     }
 
-    /// Kafka's `maybeUpdateResponseData`.
+    /// Returns true if the result must be sent (Kafka's `maybeUpdateResponseData`).
     fn is_new(&mut self, answer: &Answer) -> bool {
         let moved =
             self.high_watermark != answer.high_watermark || self.log_start != answer.log_start;
         self.high_watermark = answer.high_watermark;
         self.log_start = answer.log_start;
         if answer.must_send == MustSend::Error {
-            // Differs from whatever comes when the error is gone.
+            // Ensure that the first result after the error counts as changed.
             self.high_watermark = Offset::NONE;
         }
         moved || answer.bytes > 0 || answer.must_send != MustSend::IfNew

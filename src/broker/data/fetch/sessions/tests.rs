@@ -67,7 +67,7 @@ impl Client {
         fetch.finish(&self.sessions, answers, self.now, &self.random)
     }
 
-    /// Opens a session over `partitions` that are all empty.
+    /// Opens a session for empty `partitions`.
     fn open(&self, partitions: &[i32]) -> i32 {
         let answers = vec![answer(0, 0); partitions.len()];
         self.fetch(request(0, 0, partitions), &answers).expect("a full fetch").session_id
@@ -87,7 +87,7 @@ fn a_full_fetch_opens_a_session_and_later_ones_send_only_what_is_new() {
     let reply = client.fetch(request(id, 1, &[]), &answers).unwrap();
     assert_eq!(reply.session_id, id);
     assert_eq!(reply.included, Included::Marked(vec![false, true, true]));
-    // 1 had records and went to the end: the order is 0, 2, 1 now.
+    // Partition 1 returned records and moved to the end, so the order is now 0, 2, 1.
     let reply = client.fetch(request(id, 2, &[]), &[answer(0, 0), answer(0, 3), answer(0, 5)]);
     assert_eq!(reply.unwrap().included, Included::Marked(vec![false, false, false]));
 }
@@ -148,7 +148,7 @@ fn a_session_is_refused_when_it_is_unknown_at_another_epoch_or_named_differently
     assert_eq!(begin(request(id, 2, &[])), Err(SessionError::WrongEpoch));
     let by_id = SessionRequest { uses_topic_ids: true, ..request(id, 1, &[]) };
     assert_eq!(begin(by_id), Err(SessionError::TopicIds));
-    assert_eq!(begin(request(id, 1, &[])), Ok(()), "none of it has hurt the session");
+    assert_eq!(begin(request(id, 1, &[])), Ok(()), "rejected requests leave the session intact");
 }
 
 #[test]
