@@ -3,15 +3,15 @@
 use super::setting::{Kind, Setting};
 use super::value::{InvalidValue, Value};
 
-/// Why a list operation is refused.
+/// An invalid APPEND or SUBTRACT operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ListChangeError {
-    /// INVALID_CONFIG: the setting is no list.
+    /// INVALID_CONFIG: the setting is not a list.
     #[error("Can't {verb} to key {name} because its type is not LIST.")]
     NotAList {
         /// `APPEND` or `SUBTRACT`.
         verb: &'static str,
-        /// The setting.
+        /// The setting's key.
         name: String,
     },
     /// INVALID_CONFIG.
@@ -19,7 +19,8 @@ pub enum ListChangeError {
     Value(#[from] InvalidValue),
 }
 
-/// The value after APPEND: entries that are there already are not added again. `current` is what is set now, or in force.
+/// Returns the value after APPEND, skipping entries that are already present. `current` is the
+/// override, or else the effective value.
 pub fn append(setting: &Setting, current: &str, entries: &str) -> Result<String, ListChangeError> {
     let mut list = list(setting, "APPEND", current)?;
     for entry in split(entries) {
@@ -30,7 +31,7 @@ pub fn append(setting: &Setting, current: &str, entries: &str) -> Result<String,
     Ok(list.join(","))
 }
 
-/// The value after SUBTRACT.
+/// Returns the value after SUBTRACT.
 pub fn subtract(
     setting: &Setting,
     current: &str,

@@ -1,7 +1,7 @@
-//! Checks of what people want to change on a running broker (Kafka's `DynamicBrokerConfig.validate`).
+//! Validates dynamic broker configs (Kafka's `DynamicBrokerConfig.validate`).
 
-use super::broker_settings::Conflict;
 use super::connection_limits;
+use super::findings::Conflict;
 use super::layers::{Layers, Overrides, StaticValues};
 use super::setting::{Scope, Update};
 use super::table;
@@ -20,45 +20,45 @@ pub enum BrokerScope {
     All,
 }
 
-/// Why broker overrides are refused: INVALID_REQUEST with Kafka's text.
+/// Invalid dynamic broker configs, reported as INVALID_REQUEST with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBrokerOverride {
-    /// Only a restart changes it.
+    /// Changing these settings requires a restart.
     #[error("Cannot update these configs dynamically: [{0}]")]
     ReadOnly(String),
-    /// It cannot be set for all brokers at once.
+    /// These settings cannot have a cluster-wide default.
     #[error(
         "Cannot update these configs at default cluster level, broker id must be specified: [{0}]"
     )]
     OneBrokerOnly(String),
-    /// The value is not accepted.
+    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// Kafka can change it while it runs; here only a restart does.
+    /// These settings are dynamic in Kafka but require a restart in Highwater.
     #[error(
-        "These configs are not changed while the broker runs, set them where it is started: [{0}]"
+        "These configs cannot be updated dynamically; set them in the static configuration and restart: [{0}]"
     )]
     NeedsRestart(String),
-    /// The value is not accepted, for a reason beyond its type.
+    /// The value has the right type but is otherwise invalid.
     #[error("Invalid value for configuration {key}: {reason}")]
     Unusable {
-        /// The setting.
+        /// The setting's key.
         key: &'static str,
-        /// What is wrong.
+        /// Why the value is invalid.
         reason: String,
     },
-    /// Accepted at a start, but not as a change from what is in force.
+    /// The value is valid at startup but not as a change from the effective value.
     #[error(
         "Invalid value org.apache.kafka.common.config.ConfigException: {0} for configuration Invalid dynamic configuration"
     )]
     Change(String),
-    /// `log.retention.ms` of zero.
+    /// `log.retention.ms` is zero.
     #[error("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")]
     Retention,
 }
 
-/// Checks all overrides of a broker, or of all brokers, as they would be after the change. Unknown keys are accepted, as in
-/// Kafka: they may belong to a plug-in.
+/// Validates the complete set of per-broker or cluster-wide overrides after a change. As in Kafka,
+/// unknown keys are accepted, because they may belong to a plug-in.
 pub fn validate_broker_overrides(
     statics: &StaticValues,
     scope: BrokerScope,
@@ -85,8 +85,8 @@ pub fn validate_broker_overrides(
     Ok(())
 }
 
-/// Checks what may change in steps only, or never to some values (Kafka's `BrokerReconfigurable.validateReconfiguration`).
-/// `current` is what is in force.
+/// Validates settings that may only change in steps or never to certain values (Kafka's
+/// `BrokerReconfigurable.validateReconfiguration`). `current` holds the effective values.
 pub fn validate_changes(
     current: Layers<'_>,
     present: &Overrides,
@@ -128,8 +128,9 @@ fn check_cleaner_threads(current: i64, threads: i64) -> Result<(), InvalidBroker
     Err(InvalidBrokerOverride::Change(reason))
 }
 
-/// Refuses to set what belongs to the listeners of a broker (their addresses, protocols, certificates, mechanisms): it would
-/// change nothing before the next start, and not even then. What an Apache Kafka broker left in the metadata stays.
+/// Rejects changes to listener settings (addresses, protocols, certificates, mechanisms), which
+/// would have no effect even after a restart. Values that Apache Kafka left in the metadata are
+/// kept.
 pub fn refuse_restart_only(
     present: &Overrides,
     after: &Overrides,
@@ -140,7 +141,7 @@ pub fn refuse_restart_only(
     if names.is_empty() { Ok(()) } else { Err(InvalidBrokerOverride::NeedsRestart(names)) }
 }
 
-/// The overridden settings of one kind, as Kafka lists them.
+/// Lists the overridden keys whose update mode matches `kind`, in Kafka's format.
 fn names(overrides: &Overrides, kind: impl Fn(Update) -> bool) -> String {
     let of_kind = |name: &&String| match table::broker(name).map(|setting| setting.scope) {
         Some(Scope::Broker(update)) => kind(update),

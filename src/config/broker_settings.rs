@@ -1,73 +1,47 @@
-//! The settings in force for the broker.
-
-use std::path::PathBuf;
-use std::time::Duration;
+//! The broker's effective settings, resolved from the config layers and validated together.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::cleaner_settings::CleanerSettings;
+use super::findings::Conflict;
 use super::group_overrides::check_group_bounds;
 use super::layers::{Layers, Overrides, StaticValues};
-use super::listeners::{self, WrongListeners};
+use super::listeners::{self, Listener};
 use super::topic_settings::TopicSettings;
 use super::{connection_limits, paths, unsupported};
 use crate::types::BrokerId;
 
-/// When an acks=all append is acknowledged (`highwater.durability`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// After the data is synced to disk; the sync in flight is the batching window.
-    Fsync,
-    /// After the write to the page cache, as Kafka does.
-    Os,
-    /// As `Os`, with a sync in the background at least this often, in time and in bytes.
-    Interval {
-        /// Longest time without a sync.
-        every: Duration,
-        /// Most bytes without a sync.
-        bytes: u64,
-    },
-}
-
-/// How batches from clients are checked (`highwater.validation`).
+/// How record batches from producers are validated (`highwater.validation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validation {
-    /// Every record is walked, compressed ones within a bound.
+    /// Validates every record. Decompression is limited in size.
     Strict,
-    /// Header, size and checksum only.
+    /// Validates only the header, size and checksum, unless a setting requires reading the records.
     Fast,
 }
 
-/// One address to listen on, and the one that clients are told.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listener {
-    /// Its name, such as `PLAINTEXT`.
-    pub name: String,
-    /// Host to bind; empty or `0.0.0.0` for all.
-    pub host: String,
-    /// Port to bind; 0 lets the system choose.
-    pub port: u16,
-    /// Host that Metadata answers.
-    pub advertised_host: String,
-    /// Port that Metadata answers; 0 means the bound one.
-    pub advertised_port: u16,
-}
-
-/// The settings in force for the broker. Sizes in bytes, times in ms; fields are named as Kafka's keys.
+/// The broker's effective settings.
+///
+/// Fields are named after their Kafka keys, which `docs/configs.md` describes. Sizes are in bytes
+/// and times in milliseconds.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "each field is the Kafka key of the same name")]
 pub struct BrokerSettings {
     pub node_id: BrokerId,
-    /// False where nobody gave `node.id`: then the log directory decides, if it belongs to a node already.
+    /// False if `node.id` was not configured. The id in an existing log directory then takes
+    /// precedence.
     pub node_id_given: bool,
-    /// Cluster that a new log directory is to belong to (`highwater.cluster.id`); made up unless given.
+    /// The cluster id for newly formatted log directories (`highwater.cluster.id`); random if
+    /// `None`.
     pub cluster_id: Option<String>,
     pub broker_rack: Option<String>,
     pub listeners: Vec<Listener>,
     pub log_dirs: Vec<PathBuf>,
-    /// The one of `log_dirs` that holds the metadata log.
+    /// The directory of the metadata log: one of `log_dirs`, or a dedicated directory.
     pub metadata_log_dir: PathBuf,
     pub metadata_log_max_record_bytes_between_snapshots: u64,
     pub num_partitions: i32,
@@ -82,9 +56,9 @@ pub struct BrokerSettings {
     pub max_connections: usize,
     pub max_connections_per_ip: usize,
     pub max_connections_per_ip_overrides: HashMap<IpAddr, usize>,
-    /// In a second; [`UNLIMITED_CREATION_RATE`] for any number.
+    /// New connections per second; [`UNLIMITED_CREATION_RATE`] disables the limit.
     pub max_connection_creation_rate: u32,
-    /// The same for each listener alone, in the order of `listeners`.
+    /// The connection creation rate of each listener, in the order of `listeners`.
     pub listener_creation_rates: Vec<u32>,
     pub max_request_partition_size_limit: usize,
     pub fetch_max_bytes: i32,
@@ -97,40 +71,27 @@ pub struct BrokerSettings {
     pub log_flush_offset_checkpoint_interval_ms: i64,
     pub num_recovery_threads_per_data_dir: usize,
     pub cleaner: CleanerSettings,
-    /// The one budget of bytes, `highwater.memory.bytes`.
+    /// The memory budget (`highwater.memory.bytes`).
     pub memory_bytes: usize,
-    /// Above so many bytes, page cache included, the system kills the process; found at the start, not configured.
+    /// The cgroup memory limit, which includes the page cache. It is detected at startup, not
+    /// configured.
     pub memory_limit_bytes: Option<u64>,
-    /// How batches from clients are checked (`highwater.validation`).
+    /// How record batches from producers are validated (`highwater.validation`).
     pub validation: Validation,
-    /// Filter for log lines (`highwater.log.level`).
+    /// The log filter (`highwater.log.level`).
     pub log_level: String,
-    /// Address of the HTTP port (`highwater.http.listen`), off unless set.
+    /// The address of the HTTP listener (`highwater.http.listen`); `None` disables it.
     pub http_listen: Option<String>,
-    /// What topics get that set nothing themselves.
+    /// The settings of a topic without overrides.
     pub topic_defaults: TopicSettings,
-    /// What the broker was started with, for DescribeConfigs and for the settings of topics.
+    /// The static configuration, kept for DescribeConfigs and for resolving topic settings.
     pub statics: Arc<StaticValues>,
-}
-
-/// What is wrong with a setting or with several together; its value alone was acceptable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Conflict {
-    pub(super) key: &'static str,
-    pub(super) reason: String,
 }
 
 const PARTITION_VERIFICATION: &str = "transaction.partition.verification.enable";
 
-impl Default for BrokerSettings {
-    /// What a broker without file, variables and flags gets.
-    fn default() -> Self {
-        super::load(super::Sources::default()).expect("the defaults are valid").settings
-    }
-}
-
 impl BrokerSettings {
-    /// The settings that `layers` give.
+    /// Resolves and validates the settings from `layers`.
     pub(super) fn resolve(
         layers: Layers<'_>,
         host_name: &dyn Fn() -> String,
@@ -190,19 +151,27 @@ impl BrokerSettings {
         })
     }
 
-    /// The layers of this broker's settings, with what was changed while it runs.
+    /// Returns the config layers: the given dynamic overrides over the static configuration.
+    #[doc(hidden)]
     pub fn layers<'a>(&'a self, broker: &'a Overrides, cluster: &'a Overrides) -> Layers<'a> {
         Layers { broker, cluster, statics: &self.statics }
     }
 
-    /// Most threads of the blocking pool that work for requests.
+    /// Whether the operator accepts that ACLs are not enforced.
+    pub(crate) fn allows_unenforced_acls(&self) -> bool {
+        Layers::of_statics(&self.statics).flag(unsupported::ALLOW_UNENFORCED_ACLS)
+    }
+
+    /// Returns the maximum number of blocking-pool threads for request handling.
+    #[doc(hidden)]
     pub fn serving_threads(&self) -> usize {
         let by_budget = self.memory_bytes / BUDGET_BYTES_PER_THREAD;
         by_budget.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX)
     }
 
-    /// These settings with the ports that the system chose where they leave it open; `bound` is in the order of the
-    /// listeners.
+    /// Returns a copy with the ports that were actually bound. `bound` is in the order of
+    /// `listeners`.
+    #[doc(hidden)]
     pub fn with_bound_ports(&self, bound: &[SocketAddr]) -> Self {
         let mut settings = self.clone();
         for (listener, address) in settings.listeners.iter_mut().zip(bound) {
@@ -214,7 +183,9 @@ impl BrokerSettings {
         settings
     }
 
-    /// These settings with what was changed while the broker runs. What only a restart changes stays as it is.
+    /// Returns a copy with the per-broker and cluster-wide dynamic overrides applied. Read-only
+    /// settings are unchanged.
+    #[doc(hidden)]
     pub fn with_dynamic(&self, broker: &Overrides, cluster: &Overrides) -> Self {
         let layers = self.layers(broker, cluster);
         Self {
@@ -233,17 +204,11 @@ impl BrokerSettings {
     }
 }
 
-impl From<WrongListeners> for Conflict {
-    fn from(wrong: WrongListeners) -> Self {
-        Self { key: wrong.key, reason: wrong.reason }
-    }
-}
-
 fn millis(layers: Layers<'_>, name: &str) -> Duration {
     Duration::from_millis(u64::try_from(layers.number(name)).unwrap_or(0))
 }
 
-/// The checks that yield no value.
+/// Runs the checks that involve several settings.
 fn check_together(layers: Layers<'_>) -> Result<(), Conflict> {
     check_roles(layers)?;
     let node = is_node_id_given(layers).then(|| node_id(layers)).transpose()?;
@@ -264,13 +229,13 @@ fn check_roles(layers: Layers<'_>) -> Result<(), Conflict> {
     }
     Err(conflict(
         "process.roles",
-        "a node that is a controller only has nothing to do here: metadata lives in the broker",
+        "controller-only nodes are not supported: the broker manages the metadata itself",
     ))
 }
 
 const NODE_ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
 
-/// `node.id`, or `broker.id` as files from before KRaft have it, or 1 as in Kafka's sample files.
+/// Returns `node.id`, the pre-KRaft `broker.id`, or 1 as in Kafka's sample configuration.
 fn node_id(layers: Layers<'_>) -> Result<BrokerId, Conflict> {
     const UNSET: i32 = -1;
     let given = |name| layers.statics.get(name).map_or(UNSET, |_| layers.int(name));
@@ -291,14 +256,13 @@ fn log_dirs(layers: Layers<'_>) -> Vec<PathBuf> {
     dirs.into_iter().map(PathBuf::from).collect()
 }
 
-/// One of the log directories, or one of its own.
 fn metadata_log_dir(layers: Layers<'_>) -> PathBuf {
     let first = || log_dirs(layers).into_iter().next();
     let dir = layers.text("metadata.log.dir").map(PathBuf::from).or_else(first);
-    dir.expect("the table accepts no empty log.dirs")
+    dir.expect("the table rejects an empty log.dirs")
 }
 
-/// `host:port`, or `:port` for all addresses.
+/// Accepts `host:port`, or `:port` for all addresses.
 fn http_listen(layers: Layers<'_>) -> Result<Option<String>, Conflict> {
     const KEY: &str = "highwater.http.listen";
     let Some(address) = layers.text(KEY) else { return Ok(None) };
@@ -308,7 +272,7 @@ fn http_listen(layers: Layers<'_>) -> Result<Option<String>, Conflict> {
         None => Err(conflict(
             KEY,
             &format!(
-                "`{address}` is no address; expected host:port, such as 127.0.0.1:9644, or :port"
+                "`{address}` is not an address; expected host:port, such as 127.0.0.1:9644, or :port"
             ),
         )),
     }
@@ -319,24 +283,25 @@ fn replication_factor(layers: Layers<'_>) -> Result<i16, Conflict> {
     i16::try_from(layers.number(KEY)).map_err(|_| conflict(KEY, "it does not fit into 16 bits"))
 }
 
-/// The blocking pool has a thread for so many bytes of the budget: about twice what one holds beside it at most, in its stack and
-/// for decompressing.
+/// The blocking pool gets one thread per this many bytes of memory budget. That is about twice what
+/// a thread can use outside the budget for its stack and for decompression.
 const BUDGET_BYTES_PER_THREAD: usize = 4 << 20;
-/// Whatever the budget: enough to keep a disk busy, and to leave some while administrators have their turns.
+/// Enough to keep a disk busy and to leave threads free while admin requests run.
 const BLOCKING_THREADS_MIN: usize = 8;
-/// Whatever the budget: the runtime's own limit.
+/// Tokio's default limit.
 const BLOCKING_THREADS_MAX: usize = 512;
 
 const CREATION_RATE: &str = "max.connection.creation.rate";
 
-/// A rate of connections that limits nothing.
+/// The connection creation rate that means "no limit".
 pub const UNLIMITED_CREATION_RATE: u32 = i32::MAX.unsigned_abs();
 
 fn creation_rate(layers: Layers<'_>) -> u32 {
     layers.int(CREATION_RATE).unsigned_abs()
 }
 
-/// Kafka's `listener.name.NAME.max.connection.creation.rate`, which only changes of a running broker set here.
+/// Resolves `listener.name.NAME.max.connection.creation.rate`, which is only supported as a dynamic
+/// config.
 fn listener_creation_rates(listeners: &[Listener], layers: Layers<'_>) -> Vec<u32> {
     let rate = |listener: &Listener| {
         let key = format!("listener.name.{}.{CREATION_RATE}", listener.name.to_lowercase());

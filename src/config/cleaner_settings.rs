@@ -1,28 +1,29 @@
-//! The settings of the log cleaner that are the broker's; those of a topic are in `TopicSettings`.
+//! Broker-level settings of the log cleaner. Per-topic ones are in `TopicSettings`.
 
 use super::layers::Layers;
 
-/// Sizes in bytes, times in ms; fields are named as Kafka's keys behind `log.cleaner.`.
+/// The log cleaner's settings, named after the `log.cleaner.*` keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerSettings {
-    /// Off: nothing is compacted.
+    /// Whether compaction runs at all.
     pub enable: bool,
-    /// Logs that are cleaned at a time.
+    /// The number of logs cleaned concurrently.
     pub threads: usize,
-    /// Time between a change and the look at it.
+    /// The delay between a change to a log and the check whether it needs cleaning.
     pub backoff_ms: i64,
-    /// For the maps of all threads together.
+    /// The memory for the offset maps of all threads.
     pub dedupe_buffer_bytes: usize,
-    /// For reading and writing in all threads together.
+    /// The memory for the I/O buffers of all threads.
     pub io_buffer_bytes: usize,
-    /// Fullest that a map gets.
+    /// The maximum load factor of an offset map.
     pub io_buffer_load_factor: f64,
-    /// Read and written together, by all threads.
+    /// The combined read and write rate of all threads.
     pub io_max_bytes_per_second: f64,
 }
 
 impl CleanerSettings {
-    /// The settings that `layers` give.
+    /// Resolves the settings from `layers`.
+    #[doc(hidden)]
     pub fn resolve(layers: Layers<'_>) -> Self {
         let size = |name| usize::try_from(layers.number(name)).unwrap_or(0);
         Self {

@@ -5,25 +5,25 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use super::broker_settings::Conflict;
+use super::findings::Conflict;
 use super::layers::Layers;
 use crate::env;
 
 const KEY: &str = "max.connections.per.ip.overrides";
 
-/// Most host names in the setting; each may cost a DNS query.
+/// Limits the host names in the setting, because each may need a DNS query.
 const HOST_NAMES_MAX: usize = 64;
 
-/// The limit of each address; fails for the first entry that is unusable.
+/// Returns the limit for each address, failing at the first invalid entry.
 pub(super) fn checked(layers: Layers<'_>) -> Result<HashMap<IpAddr, usize>, Conflict> {
     resolve(layers, |reason| Err(Conflict { key: KEY, reason }))
 }
 
-/// The limits of the usable entries. A stored value must not lose all its limits because one
-/// host is gone.
+/// Returns the limits of the valid entries. A stored value must not lose all its limits because one
+/// host no longer resolves.
 pub(super) fn usable(layers: Layers<'_>) -> HashMap<IpAddr, usize> {
     let skip = |reason: String| {
-        tracing::warn!("{KEY}: {reason}; this entry is not applied");
+        tracing::warn!("{KEY}: {reason}; ignoring this entry");
         Ok(())
     };
     resolve(layers, skip).unwrap_or_default()
@@ -41,8 +41,7 @@ fn resolve(
             Some((Ok(address), _, count)) => drop(limits.insert(address.to_canonical(), count)),
             Some((Err(_), host, count)) if is_host_name(host) => names.push((host, count)),
             _ => unusable(format!(
-                "`{}` is no pair of an IP address and a count, such as 10.0.0.1:100; a host name \
-                 may replace the address",
+                "`{}` is not an address:count or host:count pair, such as 10.0.0.1:100",
                 entry.escape_debug()
             ))?,
         }
@@ -52,7 +51,7 @@ fn resolve(
     }
     for (host, count) in names.into_iter().take(HOST_NAMES_MAX) {
         match env::resolve_host(host) {
-            // An address that is listed itself keeps its own limit.
+            // An explicitly listed address keeps its own limit.
             Ok(addresses) => addresses.into_iter().for_each(|address| {
                 limits.entry(address.to_canonical()).or_insert(count);
             }),

@@ -1,4 +1,4 @@
-//! Settings as DescribeConfigs shows them: value in force, where it comes from, what else there would be (Kafka's
+//! Describes settings for DescribeConfigs: effective value, source and synonyms (Kafka's
 //! `ConfigHelper`).
 
 use std::borrow::Cow;
@@ -10,28 +10,28 @@ use super::setting::{Kind, Scope, Setting, Status, Update};
 use super::table;
 use super::value::Value;
 
-/// One setting.
+/// One entry of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConfig {
-    /// Its key.
+    /// The setting's key.
     pub name: Cow<'static, str>,
-    /// The value in force; `None` for null and for secrets.
+    /// The effective value; `None` if it is null or sensitive.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: Source,
-    /// Only a restart changes it.
+    /// Changing it requires a restart.
     pub read_only: bool,
-    /// The value is a secret and not shown.
+    /// The value is a secret and is withheld.
     pub sensitive: bool,
-    /// Every value there is, the one in force first; the default only if there is one.
+    /// All values in order of precedence, including the default if there is one.
     pub synonyms: Vec<Synonym>,
-    /// Its type; `None` for a key that nobody knows.
+    /// The type; `None` for an unknown key.
     pub kind: Option<Kind>,
-    /// One or two sentences, for a key of the table.
+    /// The description; `None` for a key that is not in the table.
     pub doc: Option<&'static str>,
 }
 
-/// A value that a setting has or would have without the ones before it.
+/// The value of a setting in one layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The key it is set under.
@@ -42,7 +42,7 @@ pub struct Synonym {
     pub source: Source,
 }
 
-/// All settings of a topic with these overrides.
+/// Describes all settings of a topic with these overrides.
 pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     // Kafka shows its internal test setting only where it is set.
     let listed =
@@ -63,7 +63,7 @@ fn topic_setting(
     described(row, overridden.or_else(|| layers.topic_fallback(row)), synonyms)
 }
 
-/// All settings of a group with these overrides.
+/// Describes all settings of a group with these overrides.
 pub fn describe_group(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {
         !table::is_internal_group_setting(row.name) || overrides.contains_key(row.name)
@@ -89,7 +89,7 @@ fn group_setting(
     described(row, overridden.or_else(|| layers.topic_fallback(row)), synonyms)
 }
 
-/// All settings of the broker.
+/// Describes all broker settings.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {
         !table::AUTHORIZER_SETTINGS.contains(&row.name) || layers.all(row).len() > 1
@@ -101,7 +101,7 @@ pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
         .collect()
 }
 
-/// What is set for all brokers.
+/// Describes the cluster-wide dynamic defaults.
 pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let set = table::broker_settings().filter(|row| layers.cluster.contains_key(row.name));
     set.filter_map(|row| {
@@ -113,7 +113,8 @@ pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
     .collect()
 }
 
-/// Those of `keys` that are set for one listener, or for a plug-in. A value of unknown type may be a secret, and is not shown.
+/// Describes the per-listener and plug-in settings among `keys`. A value of unknown type may be a
+/// secret and is withheld.
 fn beyond_the_table<'k>(
     layers: Layers<'_>,
     keys: impl Iterator<Item = &'k String>,
@@ -164,19 +165,23 @@ fn described(
     }
 }
 
-/// Broker settings of several names that mean the same, the strongest first (`DynamicBrokerConfig.brokerConfigSynonyms`).
+/// Groups of synonymous broker settings, highest precedence first
+/// (`DynamicBrokerConfig.brokerConfigSynonyms`).
 const FAMILIES: &[&[&str]] = &[
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
 ];
 
-/// Every value that a broker setting has under any of its names, by source and then by name. What stands before the first
-/// value under `name` itself is left out, so that a setting which is null everywhere shows nothing, even where a weaker name has
-/// a value (`ConfigHelper.configSynonyms`).
+/// Returns the values of a broker setting under all its synonyms, ordered by source and then by
+/// name.
+///
+/// Entries before the first value of `name` itself are dropped, so a setting that is null in every
+/// layer shows nothing even if a lower-precedence synonym has a value
+/// (`ConfigHelper.configSynonyms`).
 fn broker_synonyms(layers: Layers<'_>, name: &str) -> Vec<Synonym> {
     let alone = [name];
-    // The scheduler interval is only a fallback: what is set for it is not set for the other.
+    // The scheduler interval is only a fallback, so this synonym applies in one direction.
     let family = match name {
         "log.flush.interval.ms" => {
             &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"][..]
@@ -196,15 +201,15 @@ fn synonym(row: &'static Setting, value: &Value, source: Source) -> Synonym {
     Synonym { name: row.name.into(), value: shown(row, value), source }
 }
 
-/// What a setting does here, for people.
+/// Describes the support status of a setting.
 pub fn status_text(row: &Setting) -> &'static str {
     match row.status {
-        Status::Acts if row.is_own() => "acts",
+        Status::Acts if row.is_own() => "supported",
         Status::Acts if row.scope == Scope::Broker(Update::PerBroker) => {
-            "acts at start; unlike in Kafka, a change while the broker runs is refused"
+            "supported; unlike in Kafka, it cannot be updated dynamically"
         }
-        Status::Acts => "acts as in Kafka",
-        Status::Later => "known; what it controls is not built yet",
-        Status::NotHere => "accepted; what it controls does not exist in Highwater",
+        Status::Acts => "supported, as in Kafka",
+        Status::Later => "not yet supported; the value is validated but has no effect",
+        Status::NotHere => "ignored; it does not apply to Highwater",
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct Decoded {
     pub(super) wide: Option<&'static str>,
 }
 
-/// Why a file is not text.
+/// Why a file cannot be decoded as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EncodingError {
     #[error(
@@ -49,7 +49,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, EncodingError> {
 pub(super) fn decode_narrow(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for line in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
-        // Concatenated files have a mark at the start of each part.
+        // Concatenated files have a byte order mark at the start of each part.
         let line = line.strip_prefix(UTF_8_MARK).unwrap_or(line);
         match std::str::from_utf8(line) {
             Ok(line) => text.push_str(line),

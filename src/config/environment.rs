@@ -1,7 +1,8 @@
-//! Settings in environment variables, by the rule of Kafka's container image (`KafkaDockerWrapper`).
-//! Bitnami's `KAFKA_CFG_` prefix is read like `KAFKA_`.
+//! Maps environment variables to settings, as Kafka's container image does (`KafkaDockerWrapper`).
+//! Bitnami's `KAFKA_CFG_` prefix is treated like `KAFKA_`.
 
-/// Variables that configure a JVM, the image's scripts, client commands or this project's tests and not the broker; ignored quietly.
+/// Variables that configure a JVM, the image's scripts, client commands or tests. They are silently
+/// ignored.
 const NOT_SETTINGS: &[&str] = &[
     "HIGHWATER_BIN",
     "HIGHWATER_BROKER",
@@ -33,7 +34,7 @@ pub(super) fn default_of_variable(variable: &str, text: &str) -> Option<(String,
     if variable != ROOT_LOG_LEVEL {
         return Some((to_key(variable.strip_prefix(DEFAULT_PREFIX)?), text.to_owned()));
     }
-    // Log4j allows appenders behind the level: `INFO, stdout`.
+    // Log4j allows appenders after the level: `INFO, stdout`.
     let level = text.split(',').next().unwrap_or(text);
     let level = match level.trim().to_ascii_lowercase().as_str() {
         "" => return None,
@@ -52,7 +53,7 @@ pub fn setting_of_variable(variable: &str) -> Option<String> {
     if is_default || NOT_SETTINGS.contains(&variable) {
         return None;
     }
-    // The images of Kafka and Bitnami format with these.
+    // The Apache Kafka and Bitnami images take the cluster id from these.
     if matches!(variable, "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID") {
         return Some("highwater.cluster.id".to_owned());
     }

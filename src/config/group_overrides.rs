@@ -1,53 +1,53 @@
-//! Checks of what people want to set on a group, and of the broker's bounds for it (Kafka's `GroupConfig.validate` and
-//! `GroupCoordinatorConfig`).
+//! Validates group config overrides and the broker's bounds for them (Kafka's
+//! `GroupConfig.validate` and `GroupCoordinatorConfig`).
 
-use super::broker_settings::Conflict;
+use super::findings::Conflict;
 use super::layers::{Layers, Overrides};
 use super::table;
 use super::value::{InvalidValue, Value};
 
-/// Why group overrides are refused: INVALID_CONFIG with Kafka's text.
+/// Invalid group overrides, reported as INVALID_CONFIG with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidGroupOverride {
-    /// No such group setting.
+    /// The key is not a group setting.
     #[error("Unknown group config name: {0}")]
     Unknown(String),
-    /// The value is not accepted.
+    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// The broker's settings do not allow it.
+    /// The value is outside the range that the broker's settings allow.
     #[error("{key} must be in the range {min} to {max} inclusive.")]
     Range {
-        /// The setting.
+        /// The setting's key.
         key: &'static str,
-        /// The smallest that is allowed.
+        /// The inclusive minimum.
         min: i64,
-        /// The largest.
+        /// The inclusive maximum.
         max: i64,
     },
-    /// It is too large.
+    /// The value is above the maximum.
     #[error("{key} must be less than or equal to {max}")]
     TooLarge {
-        /// The setting.
+        /// The setting's key.
         key: &'static str,
-        /// The largest that is allowed.
+        /// The inclusive maximum.
         max: i64,
     },
-    /// It is too small.
+    /// The value is below the minimum.
     #[error("{key} must be greater than or equal to {min}")]
     TooSmall {
-        /// The setting.
+        /// The setting's key.
         key: &'static str,
-        /// The smallest that is allowed.
+        /// The inclusive minimum.
         min: i64,
     },
-    /// A member would be out before its first heartbeat.
+    /// The session would expire before the first heartbeat.
     #[error("{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms")]
     SessionTooShort {
-        /// Kind of the group.
+        /// The group type.
         kind: &'static str,
     },
-    /// `a,a`.
+    /// A rack-aware assignment tag is listed twice.
     #[error("{RACK_TAGS} must not contain duplicate tag keys.")]
     DuplicateTags,
     /// The broker has no such assignor.
@@ -55,9 +55,9 @@ pub enum InvalidGroupOverride {
         "{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{known}]."
     )]
     UnknownAssignor {
-        /// What was asked for.
+        /// The requested assignor.
         name: String,
-        /// What there is.
+        /// The registered assignors.
         known: String,
     },
 }
@@ -65,10 +65,10 @@ pub enum InvalidGroupOverride {
 const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 const ASSIGNOR: &str = "streams.assignor.name";
 
-/// Kinds of groups that have a session.
+/// The group types that have sessions.
 const KINDS: [&str; 3] = ["consumer", "share", "streams"];
 
-/// Settings of a group that the broker bounds: the group's, the broker's least and most.
+/// Bounded group settings: the group's key, then the broker's keys for the minimum and maximum.
 const RANGES: &[(&str, &str, &str)] = &[
     (
         "consumer.heartbeat.interval.ms",
@@ -138,7 +138,7 @@ const WARMUP_REPLICAS_MAX: i64 = 20;
 /// Kafka's `group.streams.min.task.offset.interval.ms`, an internal setting.
 const TASK_OFFSET_INTERVAL_MS_MIN: i64 = 15_000;
 
-/// Checks all overrides of a group together, as they would be after the change.
+/// Validates the complete set of overrides that a group would have after a change.
 pub fn validate_group_overrides(
     layers: Layers<'_>,
     overrides: &Overrides,
@@ -160,7 +160,7 @@ pub fn validate_group_overrides(
     of.assignor_is_known()
 }
 
-/// Overrides of a group, and the broker's settings behind them.
+/// A group's overrides over the broker's settings.
 #[derive(Clone, Copy)]
 struct Given<'a> {
     layers: Layers<'a>,
@@ -234,10 +234,10 @@ impl Given<'_> {
     }
 }
 
-/// Assignors of consumer groups that there are.
+/// The supported assignors for consumer groups.
 const CONSUMER_ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
-/// Checks the broker's settings of groups against each other, as Kafka does at its start.
+/// Validates the broker's group settings against each other, as Kafka does at startup.
 pub(super) fn check_group_bounds(layers: Layers<'_>) -> Result<(), Conflict> {
     check_assignors(layers)?;
     for kind in KINDS {
@@ -255,7 +255,7 @@ pub(super) fn check_group_bounds(layers: Layers<'_>) -> Result<(), Conflict> {
     Ok(())
 }
 
-/// Kafka also loads classes here.
+/// Unlike Kafka, this does not accept class names.
 fn check_assignors(layers: Layers<'_>) -> Result<(), Conflict> {
     const KEY: &str = "group.consumer.assignors";
     let assignors = layers.list(KEY);
@@ -267,9 +267,9 @@ fn check_assignors(layers: Layers<'_>) -> Result<(), Conflict> {
     Err(Conflict { key: KEY, reason: format!("it must name one or more of the assignors {known}") })
 }
 
-/// The name as the table has it.
+/// Returns the table's `'static` copy of `name`.
 fn key_of(name: &str) -> &'static str {
-    table::broker(name).expect("the kinds of groups have the same settings").name
+    table::broker(name).expect("all group types have the same settings").name
 }
 
 fn ordered(

@@ -1,4 +1,4 @@
-//! Where values come from: what the broker was started with, what was changed while it runs, and the defaults.
+//! The layers of broker settings: dynamic overrides, the static configuration and the defaults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use super::setting::{Kind, Setting};
 use super::table;
 use super::value::Value;
 
-/// Who gave a value at start.
+/// Where a static value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The command line.
@@ -17,12 +17,12 @@ pub enum Origin {
     Variable(String),
     /// A line of the properties file.
     File {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// Nobody: started without a properties file, Highwater takes this instead of Kafka's default.
+    /// A development default, which replaces Kafka's default when there is no properties file.
     OwnStart,
 }
 
@@ -37,25 +37,25 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A value given at start.
+/// A value of the static configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StaticValue {
-    /// Checked.
+    /// The parsed and validated value.
     pub value: Value,
-    /// Who gave it.
+    /// Where it was set.
     pub origin: Origin,
 }
 
-/// What the broker was started with; only settings of the table.
+/// The static configuration: the known settings that were set at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StaticValues {
     values: BTreeMap<&'static str, StaticValue>,
-    /// What loading these values warned about.
+    /// The warnings from loading these values.
     pub(super) warnings: Vec<String>,
 }
 
 impl StaticValues {
-    /// What was given for a setting.
+    /// Returns the configured value of a setting, or `None` if it was not set.
     pub fn get(&self, name: &str) -> Option<&StaticValue> {
         self.values.get(name)
     }
@@ -65,18 +65,18 @@ impl StaticValues {
     }
 }
 
-/// Broker overrides made while it runs: the content of the `ConfigRecord`s of type 4.
+/// Dynamic config overrides by key, as stored in `ConfigRecord`s.
 pub type Overrides = BTreeMap<String, String>;
 
-/// All layers of broker settings, the upper ones first: this broker's overrides, those of all brokers, the values given at
-/// start, the defaults. Cheap to copy.
+/// The layers of broker settings. From highest to lowest precedence: per-broker overrides,
+/// cluster-wide overrides, the static configuration and the defaults.
 #[derive(Clone, Copy, Debug)]
 pub struct Layers<'a> {
-    /// Overrides of this broker.
+    /// Per-broker dynamic overrides.
     pub broker: &'a Overrides,
-    /// Overrides of all brokers.
+    /// Cluster-wide dynamic overrides.
     pub cluster: &'a Overrides,
-    /// Given at start.
+    /// The static configuration.
     pub statics: &'a StaticValues,
 }
 
@@ -87,11 +87,11 @@ static NO_OVERRIDES: Overrides = Overrides::new();
 pub enum Source {
     /// Set on the topic.
     Topic,
-    /// Set on this broker while it runs.
+    /// A per-broker dynamic override.
     DynamicBroker,
-    /// Set for all brokers while they run.
+    /// A cluster-wide dynamic override.
     DynamicDefault,
-    /// Given at start.
+    /// The static configuration.
     StaticBroker,
     /// The default.
     Default,
@@ -114,18 +114,18 @@ impl Source {
 }
 
 impl<'a> Layers<'a> {
-    /// What the broker was started with, and nothing else.
+    /// Returns layers without dynamic overrides.
     pub fn of_statics(statics: &'a StaticValues) -> Self {
         Self { broker: &NO_OVERRIDES, cluster: &NO_OVERRIDES, statics }
     }
 
-    /// The value in force of a broker setting; `None` where Kafka has null.
+    /// Returns the effective value of a broker setting, or `None` if it is null.
     pub fn value(self, setting: &Setting) -> Option<Value> {
         self.all(setting).into_iter().next().map(|(value, _)| value)
     }
 
-    /// Every value that a broker setting has, the one in force first. Overrides that do not parse (written by a version
-    /// that knew better) are passed over.
+    /// Returns the value of a broker setting in each layer, the effective one first. An override
+    /// that does not parse, such as one written by a newer version, is ignored.
     pub fn all(self, setting: &Setting) -> Vec<(Value, Source)> {
         let dynamic = |overrides: &Overrides| {
             overrides.get(setting.name).and_then(|text| setting.parse(text).ok())
@@ -140,7 +140,8 @@ impl<'a> Layers<'a> {
         candidates.into_iter().filter_map(|(value, source)| Some((value?, source))).collect()
     }
 
-    /// The value that a topic without an override gets: that of the first broker synonym that has one, else the default.
+    /// Returns the value for a topic without an override: that of the first broker synonym that has
+    /// one, or else the default.
     pub fn topic_fallback(self, setting: &Setting) -> Option<Value> {
         let of_broker = setting.synonyms().iter().find_map(|name| {
             let synonym = table::broker(name)?;
@@ -149,55 +150,55 @@ impl<'a> Layers<'a> {
         of_broker.or_else(|| setting.default_value())
     }
 
-    /// A broker setting that the table gives a type with numbers and a default.
+    /// Returns an integer setting, which must have a default.
     pub fn number(self, name: &str) -> i64 {
         match self.known(name) {
             Some(Value::Number(number)) => number,
-            other => unreachable!("{name} is no number with a default: {other:?}"),
+            other => unreachable!("{name} is not a number with a default: {other:?}"),
         }
     }
 
-    /// A broker setting of type int or short with a default.
+    /// Returns an `int` or `short` setting, which must have a default.
     pub fn int(self, name: &str) -> i32 {
-        i32::try_from(self.number(name)).expect("the table gives it 32 bits")
+        i32::try_from(self.number(name)).expect("the setting has a 32-bit type")
     }
 
-    /// A broker setting that is a count or a size, with a default; a negative one counts as zero.
+    /// Returns a count or size, which must have a default. A negative value counts as zero.
     pub fn size(self, name: &str) -> usize {
         usize::try_from(self.number(name).max(0)).unwrap_or(usize::MAX)
     }
 
-    /// A broker setting of type double with a default.
+    /// Returns a `double` setting, which must have a default.
     pub(super) fn double(self, name: &str) -> f64 {
         match self.known(name) {
             Some(Value::Double(number)) => number,
-            other => unreachable!("{name} is no float with a default: {other:?}"),
+            other => unreachable!("{name} is not a float with a default: {other:?}"),
         }
     }
 
-    /// A broker setting of type boolean with a default.
+    /// Returns a boolean setting, which must have a default.
     pub(super) fn flag(self, name: &str) -> bool {
         match self.known(name) {
             Some(Value::Boolean(flag)) => flag,
-            other => unreachable!("{name} is no boolean with a default: {other:?}"),
+            other => unreachable!("{name} is not a boolean with a default: {other:?}"),
         }
     }
 
-    /// A broker setting of a text type; empty counts as null.
+    /// Returns a string setting. An empty string counts as null.
     pub fn text(self, name: &str) -> Option<String> {
         match self.known(name) {
             Some(Value::Text(text)) if !text.is_empty() => Some(text),
             None | Some(Value::Text(_)) => None,
-            other => unreachable!("{name} is no text: {other:?}"),
+            other => unreachable!("{name} is not a string: {other:?}"),
         }
     }
 
-    /// A broker setting of type list; null is the empty list.
+    /// Returns a list setting. Null counts as an empty list.
     pub fn list(self, name: &str) -> Vec<String> {
         match self.known(name) {
             Some(Value::List(list)) => list,
             None => Vec::new(),
-            other => unreachable!("{name} is no list: {other:?}"),
+            other => unreachable!("{name} is not a list: {other:?}"),
         }
     }
 
@@ -206,7 +207,7 @@ impl<'a> Layers<'a> {
     }
 }
 
-/// Hours and minutes become milliseconds; a negative retention time means "without limit".
+/// Converts hours and minutes to milliseconds. A negative retention time means "unlimited".
 fn in_topic_unit(synonym: &Setting, value: Value) -> Value {
     let Value::Number(number) = value else { return value };
     let factor = match synonym.name.rsplit('.').next() {

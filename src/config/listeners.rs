@@ -1,7 +1,22 @@
-//! `listeners`, `advertised.listeners` and what they refer to.
+//! Parses and validates `listeners`, `advertised.listeners` and the security protocol map.
 
-use super::broker_settings::Listener;
+use super::findings::Conflict;
 use super::layers::Layers;
+
+/// A listener's bind address and the address advertised to clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listener {
+    /// The listener name, such as `PLAINTEXT`.
+    pub name: String,
+    /// The host to bind; empty or `0.0.0.0` binds all addresses.
+    pub host: String,
+    /// The port to bind; 0 lets the operating system choose.
+    pub port: u16,
+    /// The host returned in Metadata responses.
+    pub advertised_host: String,
+    /// The port returned in Metadata responses; 0 means the bound port.
+    pub advertised_port: u16,
+}
 
 /// One entry of a listener list: `NAME://host:port`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,21 +26,16 @@ struct Endpoint {
     port: u16,
 }
 
-/// What is wrong with the listeners: the setting and why.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct WrongListeners {
-    pub(super) key: &'static str,
-    pub(super) reason: String,
-}
-
 const PROTOCOLS: &[&str] = &["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-/// The listeners to bind. Those named in `controller.listener.names` are known and left out: there is no controller to talk
-/// to. Listeners on all addresses that are not advertised under a name get `host_name`, as in Kafka.
+/// Returns the listeners to bind.
+///
+/// Those in `controller.listener.names` are skipped, because there is no separate controller. As in
+/// Kafka, a wildcard listener without an advertised host is advertised as `host_name`.
 pub(super) fn resolve(
     layers: Layers<'_>,
     host_name: &dyn Fn() -> String,
-) -> Result<Vec<Listener>, WrongListeners> {
+) -> Result<Vec<Listener>, Conflict> {
     let controllers = upper_case(layers.list("controller.listener.names"));
     let bound = endpoints("listeners", &layers.list("listeners"))?;
     distinct("listeners", &bound)?;
@@ -42,13 +52,14 @@ pub(super) fn resolve(
     if listeners.is_empty() {
         return Err(wrong(
             "listeners",
-            "all of them are controller listeners (controller.listener.names); a broker needs one for clients",
+            "all listeners are controller listeners (controller.listener.names); a broker needs one for clients",
         ));
     }
     Ok(listeners)
 }
 
-/// The same names and ports on the wildcard address; `None` if there are none or one is invalid.
+/// Returns the same names and ports on the wildcard address, or `None` if the list is empty or
+/// invalid.
 pub(super) fn on_all_addresses(advertised: &[String]) -> Option<Vec<String>> {
     let wildcard = |text: &String| {
         endpoint(text).map(|Endpoint { name, port, .. }| format!("{name}://0.0.0.0:{port}"))
@@ -69,7 +80,7 @@ fn listener(bound: Endpoint, advertised: &[Endpoint], host_name: &dyn Fn() -> St
     }
 }
 
-fn endpoints(key: &'static str, list: &[String]) -> Result<Vec<Endpoint>, WrongListeners> {
+fn endpoints(key: &'static str, list: &[String]) -> Result<Vec<Endpoint>, Conflict> {
     let parse = |text: &String| {
         endpoint(text).ok_or_else(|| {
             wrong(
@@ -81,7 +92,7 @@ fn endpoints(key: &'static str, list: &[String]) -> Result<Vec<Endpoint>, WrongL
     list.iter().map(parse).collect()
 }
 
-/// `NAME://host:port`, `NAME://:port`, `NAME://[v6]:port`.
+/// Parses `NAME://host:port`, `NAME://:port` or `NAME://[v6]:port`.
 fn endpoint(text: &str) -> Option<Endpoint> {
     let (name, address) = text.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
@@ -89,7 +100,7 @@ fn endpoint(text: &str) -> Option<Endpoint> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     let legal_host = match bracketed {
         Some(v6) => v6.chars().all(|c| c.is_ascii_hexdigit() || matches!(c, ':' | '.' | '%')),
-        // A bare IPv6 address is fine for Kafka: the last colon separates the port.
+        // Kafka accepts an IPv6 address without brackets: the last colon separates the port.
         None => host.chars().all(|c| legal(c) || c == ':'),
     };
     if name.is_empty() || !name.chars().all(legal) || !legal_host {
@@ -99,13 +110,13 @@ fn endpoint(text: &str) -> Option<Endpoint> {
     Some(Endpoint { name: name.to_ascii_uppercase(), host, port: port.parse().ok()? })
 }
 
-fn distinct(key: &'static str, endpoints: &[Endpoint]) -> Result<(), WrongListeners> {
+fn distinct(key: &'static str, endpoints: &[Endpoint]) -> Result<(), Conflict> {
     for (index, endpoint) in endpoints.iter().enumerate() {
         if endpoints[..index].iter().any(|other| other.name == endpoint.name) {
             return Err(wrong(
                 key,
                 &format!(
-                    "Each listener must have a different name; {} is there twice",
+                    "Each listener must have a different name; {} appears twice",
                     endpoint.name
                 ),
             ));
@@ -114,8 +125,8 @@ fn distinct(key: &'static str, endpoints: &[Endpoint]) -> Result<(), WrongListen
     Ok(())
 }
 
-/// One port may be used on an IPv4 and an IPv6 address; otherwise ports differ.
-fn distinct_ports(endpoints: &[Endpoint]) -> Result<(), WrongListeners> {
+/// Ports must be unique, except that an IPv4 and an IPv6 listener may share one.
+fn distinct_ports(endpoints: &[Endpoint]) -> Result<(), Conflict> {
     for (index, endpoint) in endpoints.iter().enumerate().filter(|(_, endpoint)| endpoint.port != 0)
     {
         let clash = |other: &&Endpoint| {
@@ -125,7 +136,7 @@ fn distinct_ports(endpoints: &[Endpoint]) -> Result<(), WrongListeners> {
             return Err(wrong(
                 "listeners",
                 &format!(
-                    "Each listener must have a different port; {} is there twice",
+                    "Each listener must have a different port; {} appears twice",
                     endpoint.port
                 ),
             ));
@@ -141,7 +152,7 @@ fn is_v6(host: &str) -> bool {
 fn check_protocols<'a>(
     layers: Layers<'_>,
     endpoints: impl Iterator<Item = &'a Endpoint>,
-) -> Result<(), WrongListeners> {
+) -> Result<(), Conflict> {
     let map = protocol_map(&layers.text("listener.security.protocol.map").unwrap_or_default())?;
     for endpoint in endpoints {
         match map.iter().find(|(name, _)| *name == endpoint.name) {
@@ -158,7 +169,7 @@ fn check_protocols<'a>(
                 return Err(wrong(
                     "listeners",
                     &format!(
-                        "Listener {} uses {protocol}: TLS and SASL are not there yet, only PLAINTEXT is",
+                        "Listener {} uses {protocol}: TLS and SASL are not supported yet; use PLAINTEXT",
                         endpoint.name
                     ),
                 ));
@@ -169,12 +180,12 @@ fn check_protocols<'a>(
     Ok(())
 }
 
-fn protocol_map(text: &str) -> Result<Vec<(String, String)>, WrongListeners> {
+fn protocol_map(text: &str) -> Result<Vec<(String, String)>, Conflict> {
     const KEY: &str = "listener.security.protocol.map";
     let mut map = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let Some((name, protocol)) = entry.rsplit_once(':') else {
-            return Err(wrong(KEY, &format!("`{entry}` is no pair NAME:PROTOCOL")));
+            return Err(wrong(KEY, &format!("`{entry}` is not a NAME:PROTOCOL pair")));
         };
         let protocol = protocol.trim().to_ascii_uppercase();
         if !PROTOCOLS.contains(&protocol.as_str()) {
@@ -191,7 +202,7 @@ fn protocol_map(text: &str) -> Result<Vec<(String, String)>, WrongListeners> {
     Ok(map)
 }
 
-fn check_advertised(bound: &[Endpoint], advertised: &[Endpoint]) -> Result<(), WrongListeners> {
+fn check_advertised(bound: &[Endpoint], advertised: &[Endpoint]) -> Result<(), Conflict> {
     const KEY: &str = "advertised.listeners";
     for endpoint in advertised {
         if matches!(endpoint.host.as_str(), "0.0.0.0" | "::") {
@@ -217,6 +228,6 @@ fn upper_case(names: Vec<String>) -> Vec<String> {
     names.into_iter().map(|name| name.to_ascii_uppercase()).collect()
 }
 
-fn wrong(key: &'static str, reason: &str) -> WrongListeners {
-    WrongListeners { key, reason: reason.to_owned() }
+fn wrong(key: &'static str, reason: &str) -> Conflict {
+    Conflict { key, reason: reason.to_owned() }
 }

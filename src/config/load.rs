@@ -1,45 +1,21 @@
-//! From the sources to the settings in force: merge (`sources`), replace placeholders
-//! (`providers`), parse each value, check the values together, collect warnings.
+//! Loads the static configuration: merges the sources, resolves config provider placeholders,
+//! parses each value, validates the values together and collects warnings.
 
-use std::fmt;
-use std::path::PathBuf;
-
-use super::broker_settings::{BrokerSettings, Conflict};
+use super::broker_settings::BrokerSettings;
+use super::findings::{Conflict, Findings, Note, Problem};
 use super::layers::{Layers, Origin, StaticValues};
 use super::providers::{Providers, Unresolved, is_provider_key};
 use super::setting::{Kind, Setting, Status};
-use super::sources::{self, Assignment, Author};
+use super::sources::{self, Assignment, Author, Sources};
 use super::value::Value;
 use super::{paths, table, unsupported};
 
-/// What people wrote.
-#[derive(Clone, Debug, Default)]
-pub struct Sources {
-    /// Keys and values from the command line, the last one of a key wins.
-    pub flags: Vec<(String, String)>,
-    /// The environment.
-    pub variables: Vec<(String, String)>,
-    /// The properties file. Without one Highwater's own start values take the place of some of Kafka's defaults.
-    pub file: Option<PropertiesFile>,
-    /// What clients are told where a listener is on all addresses and not advertised; `localhost` if empty.
-    pub host_name: String,
-}
-
-/// A properties file as read.
-#[derive(Clone, Debug)]
-pub struct PropertiesFile {
-    /// Its name, for messages.
-    pub path: PathBuf,
-    /// Its content.
-    pub bytes: Vec<u8>,
-}
-
-/// Settings in force, and what there is to say about them.
+/// A successfully loaded configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The settings.
+    /// The effective settings.
     pub settings: BrokerSettings,
-    /// To be logged once.
+    /// Notes for the caller to log once.
     pub notes: Vec<Note>,
 }
 
@@ -50,112 +26,41 @@ impl Loaded {
         &self.settings.statics.warnings
     }
 
-    /// The notes that are warnings, then [`Loaded::warnings`].
+    /// Returns the notes that are warnings, followed by [`Loaded::warnings`].
     pub(crate) fn all_warnings(&self) -> Vec<String> {
         let notes = self.notes.iter().filter(|note| note.is_warning()).map(ToString::to_string);
         notes.chain(self.warnings().iter().cloned()).collect()
     }
 }
 
-/// Something that was given and does not do what its author may expect.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
-    /// No such setting.
-    Unknown {
-        /// The key.
-        key: String,
-        /// Who gave it.
-        origin: Origin,
-        /// A setting that may be meant.
-        similar: Option<&'static str>,
-    },
-    /// Given twice in the file; the last one counts.
-    Twice {
-        /// The key.
-        key: String,
-        /// The line that counts.
-        origin: Origin,
-    },
-    /// What these control is not built yet.
-    Later(Vec<String>),
-    /// What these control does not exist here.
-    NotHere(Vec<String>),
-}
-
-impl Note {
-    /// True if somebody probably made a mistake.
-    pub fn is_warning(&self) -> bool {
-        match self {
-            Self::Unknown { .. } | Self::Twice { .. } => true,
-            Self::Later(_) | Self::NotHere(_) => false,
-        }
-    }
-}
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown { key, origin, similar: Some(similar) } => {
-                let key = key.escape_debug();
-                write!(f, "{origin}: there is no setting {key}; did you mean {similar}?")
-            }
-            Self::Unknown { key, origin, similar: None } => {
-                write!(f, "{origin}: there is no setting {}", key.escape_debug())
-            }
-            Self::Twice { key, origin } => {
-                write!(f, "{origin}: {} is given again; this value counts", key.escape_debug())
-            }
-            Self::Later(keys) => {
-                write!(f, "known, but what they control is not built yet: {}", keys.join(", "))
-            }
-            Self::NotHere(keys) => {
-                write!(f, "accepted, but without meaning in Highwater: {}", keys.join(", "))
-            }
-        }
-    }
-}
-
-/// Why the broker does not start: all that is wrong, at once.
+/// An invalid configuration, with all of its problems.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
 pub struct LoadError {
-    /// In the order of the sources.
+    /// The problems, in the order of their sources.
     pub problems: Vec<Problem>,
 }
 
-/// One thing that is wrong.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// Where; `None` for a default.
-    pub origin: Option<Origin>,
-    /// The setting.
-    pub key: String,
-    /// What is wrong.
-    pub reason: String,
-    /// Values that are accepted; empty if `reason` says it.
-    pub accepted: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(origin) = &self.origin {
-            write!(f, "{origin}: ")?;
-        }
-        write!(f, "{}: {}", self.key.escape_debug(), self.reason)?;
-        if self.accepted.is_empty() {
-            return Ok(());
-        }
-        write!(f, " (accepted: {})", self.accepted)
-    }
-}
-
-/// Takes the sources together. Blocks if a value refers to a config provider's file or a host.
+/// Merges and validates `sources`.
+///
+/// Blocks if a value refers to a config provider's file or to a host name.
+///
+/// # Errors
+///
+/// Returns every problem found, if any value is invalid or settings conflict.
 pub fn load(sources: Sources) -> Result<Loaded, LoadError> {
     let name = if sources.host_name.is_empty() { "localhost" } else { &sources.host_name };
     load_with_host_name(&sources, &|| name.to_owned())
 }
 
-/// As [`load`]; `host_name` is called only if a listener needs it, since it may query DNS.
+impl Default for BrokerSettings {
+    /// Returns the settings used without a properties file, environment variables or flags.
+    fn default() -> Self {
+        load(Sources::default()).expect("the defaults are valid").settings
+    }
+}
+
+/// Like [`load`], but calls `host_name` only if a listener needs it, since it may query DNS.
 pub(crate) fn load_with_host_name(
     sources: &Sources,
     host_name: &dyn Fn() -> String,
@@ -175,33 +80,14 @@ pub(crate) fn load_with_host_name(
     loader.finish(host_name)
 }
 
-/// What there is to report about a configuration.
-#[derive(Default)]
-pub(super) struct Findings {
-    problems: Vec<Problem>,
-    pub(super) notes: Vec<Note>,
-    pub(super) warnings: Vec<String>,
-}
-
-impl Findings {
-    pub(super) fn refuse(&mut self, origin: Origin, key: &str, reason: String) {
-        let (origin, key) = (Some(origin), key.to_owned());
-        self.problems.push(Problem { origin, key, reason, accepted: String::new() });
-    }
-
-    /// `text` continues a sentence that begins with the key.
-    pub(super) fn warn(&mut self, origin: &Origin, key: &str, text: &str) {
-        self.warnings.push(format!("{origin}: {} {text}", key.escape_debug()));
-    }
-}
-
-/// Prefixes of Kafka's settings for single listeners and plug-ins, which have no rows.
+/// Prefixes of Kafka's per-listener and plug-in settings, which are not in the table.
 const PLUG_IN_PREFIXES: [&str; 3] = ["listener.name.", "rsm.config.", "rlmm.config."];
 
-/// Shorter parts of a provided value are not hidden in messages: they would match ordinary words.
+/// Shorter parts of a provider's value are not redacted in messages, because they would match
+/// ordinary words.
 const SECRET_BYTES_MIN: usize = 4;
 
-/// Turns assignments into checked values.
+/// Turns assignments into validated values.
 struct Loader<'a> {
     providers: Providers<'a>,
     values: StaticValues,
@@ -254,16 +140,17 @@ impl Loader<'_> {
     fn without_row(&mut self, key: &str, origin: &Origin) {
         if is_provider_key(key) {
             if !self.providers.uses(key) {
-                let text = "has no effect: it belongs to no supported provider in config.providers";
+                let text =
+                    "has no effect: it does not belong to a supported provider in config.providers";
                 self.findings.warn(origin, key, text);
             }
         } else if *origin == Origin::Flag {
             let hint = similar(key).map(|name| format!("; did you mean {name}?"));
-            let reason = format!("there is no such setting{}", hint.unwrap_or_default());
+            let reason = format!("unknown setting{}", hint.unwrap_or_default());
             self.findings.refuse(Origin::Flag, key, reason);
         } else if PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             self.not_here.push(key.escape_debug().to_string());
-            let text = "has no effect: settings of single listeners and plug-ins are not supported";
+            let text = "has no effect: per-listener and plug-in settings are not supported";
             self.findings.warn(origin, key, text);
         } else {
             if key == "zookeeper.connect" {
@@ -295,13 +182,13 @@ impl Loader<'_> {
             self.findings.notes.extend((!keys.is_empty()).then(|| note(keys)));
         }
         paths::warn(Layers::of_statics(&self.values), &mut self.findings);
-        unsupported::warn(&settings, &mut self.findings);
+        unsupported::warn(&settings.statics, &settings.listeners, &mut self.findings);
         self.values.warnings = self.findings.warnings;
         settings.statics = self.values.into();
         Ok(Loaded { settings, notes: self.findings.notes })
     }
 
-    /// A conflict that follows from a value already refused is not worth a line of its own.
+    /// Reports a conflict, unless its key already has an invalid value.
     fn conflict(&mut self, Conflict { key, mut reason }: Conflict) {
         if self.findings.problems.iter().any(|problem| problem.key == key) {
             return;
@@ -316,7 +203,7 @@ impl Loader<'_> {
     }
 }
 
-/// Type and bounds of a setting, for people.
+/// Describes the type and range of a setting for error messages and docs.
 pub fn accepted(setting: &Setting) -> String {
     let bounds = setting.valid.to_string();
     let kind = match setting.kind {
@@ -324,9 +211,9 @@ pub fn accepted(setting: &Setting) -> String {
         Kind::Short | Kind::Int | Kind::Long => "an integer",
         Kind::Double => "a number",
         Kind::List => "a comma-separated list",
-        Kind::String | Kind::Class | Kind::Password => "a text",
+        Kind::String | Kind::Class | Kind::Password => "a string",
         Kind::Bytes => "bytes, with or without a unit such as KiB, MiB, GiB",
-        Kind::Millis => "a time with a unit such as ms, s, m, h, d; without one in milliseconds",
+        Kind::Millis => "a duration in milliseconds, or with a unit such as ms, s, m, h, d",
     };
     match (setting.kind, bounds.is_empty()) {
         (_, true) => kind.to_owned(),
@@ -335,16 +222,16 @@ pub fn accepted(setting: &Setting) -> String {
     }
 }
 
-/// Edits between a misspelt key and the one that is meant.
+/// The maximum edit distance for suggesting a key.
 const EDITS_MAX: usize = 2;
 
-/// The setting that a misspelt key is closest to, if one is close: at most two edits away, or the broker's name of a topic
-/// setting.
+/// Suggests a broker setting for an unknown key: the broker synonym of a topic setting, or the
+/// closest name within two edits.
 pub fn similar(key: &str) -> Option<&'static str> {
     if let Some(synonym) = table::topic(key).and_then(|row| row.synonyms().first()) {
         return Some(synonym);
     }
-    // A distance is at least the difference in length, which is cheap to see.
+    // The difference in length is a cheap lower bound of the distance.
     let near = |row: &&Setting| row.name.len().abs_diff(key.len()) <= EDITS_MAX;
     let distances =
         table::broker_settings().filter(near).map(|row| (edits(key, row.name), row.name));
@@ -366,7 +253,7 @@ fn edits(a: &str, b: &str) -> usize {
     row[b.len()]
 }
 
-/// The text of a value that is not secret.
+/// Formats a value, or returns `None` if the setting is sensitive.
 pub(super) fn shown(setting: &Setting, value: &Value) -> Option<String> {
     if setting.is_sensitive() { None } else { Some(value.to_string()) }
 }

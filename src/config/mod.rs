@@ -1,9 +1,12 @@
-//! One table of settings: Kafka name, type, default, bounds, scope, doc; parsing; the values in force.
+//! Broker, topic and group settings: their definitions, parsing and effective values.
 //!
-//! [`load()`] takes command line, environment and properties file together to [`BrokerSettings`]. [`TopicSettings::resolve`]
-//! puts a topic's overrides over the [`Layers`] of broker values. The checks of overrides, DescribeConfigs, the page
-//! `docs/configs.md` and `highwater config` are made from the same rows ([`table`]). The only I/O is for values that
-//! refer to a config provider's file or to a host name, and goes through `env`.
+//! [`load()`] merges command-line flags, environment variables and a properties file, in that order
+//! of precedence, into [`BrokerSettings`]. [`TopicSettings`] holds a topic's overrides applied over
+//! the broker's values.
+//!
+//! Every setting is defined once, in a table that also drives the validation of dynamic overrides,
+//! DescribeConfigs, `docs/configs.md` and `highwater config`. The only I/O is reading a config
+//! provider's file and resolving host names.
 
 mod alter;
 mod broker_overrides;
@@ -13,16 +16,19 @@ mod connection_limits;
 mod describe;
 mod encoding;
 mod environment;
+mod findings;
 mod group_overrides;
 mod layers;
 mod listeners;
 mod load;
 mod page;
+mod parse;
 mod paths;
 mod properties;
 mod providers;
 mod setting;
 mod sources;
+#[doc(hidden)]
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -34,33 +40,42 @@ mod valid;
 mod value;
 mod wide_encoding;
 
-pub use alter::{ListChangeError, append, subtract};
-pub use broker_overrides::{
-    BrokerScope, InvalidBrokerOverride, refuse_restart_only, validate_broker_overrides,
-    validate_changes,
-};
-pub use broker_settings::{
-    BrokerSettings, Durability, Listener, UNLIMITED_CREATION_RATE, Validation,
-};
+pub use broker_settings::{BrokerSettings, UNLIMITED_CREATION_RATE, Validation};
 pub use cleaner_settings::CleanerSettings;
-pub use describe::{
-    DescribedConfig, Synonym, describe_broker, describe_cluster_default, describe_group,
-    describe_topic, status_text,
-};
-pub use environment::setting_of_variable;
-pub use group_overrides::{InvalidGroupOverride, validate_group_overrides};
-pub use layers::{Layers, Origin, Overrides, Source, StaticValue, StaticValues};
+pub use findings::{Note, Problem};
+pub use layers::{Origin, StaticValue, StaticValues};
+pub use listeners::Listener;
 pub(crate) use load::load_with_host_name;
-pub use load::{
-    LoadError, Loaded, Note, Problem, PropertiesFile, Sources, accepted, load, similar,
-};
-pub use page::settings_page;
-pub use properties::{MalformedEscape, Property, parse as parse_properties};
-pub use setting::{Importance, Kind, Scope, Setting, Status, Update};
+pub use load::{LoadError, Loaded, load};
 pub(crate) use sources::FILE_BYTES_MAX;
-pub use topic_overrides::{InvalidOverride, validate_topic_overrides};
-pub use topic_settings::{CleanupPolicy, Codec, TargetCodec, TimestampType, TopicSettings};
+pub use sources::{PropertiesFile, Sources};
+pub use topic_settings::{
+    CleanupPolicy, Codec, Durability, TargetCodec, TimestampType, TopicSettings,
+};
 pub(crate) use unsupported::{ALLOW_UNENFORCED_ACLS, ineffective_overrides};
-pub use valid::Valid;
-pub use value::{InvalidValue, Value};
+pub use value::Value;
 pub(crate) use wide_encoding::{WIDE_ENCODINGS, WideEncoding};
+
+// Internals, which are public because they were released.
+#[doc(hidden)]
+pub use self::{
+    alter::{ListChangeError, append, subtract},
+    broker_overrides::{
+        BrokerScope, InvalidBrokerOverride, refuse_restart_only, validate_broker_overrides,
+        validate_changes,
+    },
+    describe::{
+        DescribedConfig, Synonym, describe_broker, describe_cluster_default, describe_group,
+        describe_topic, status_text,
+    },
+    environment::setting_of_variable,
+    group_overrides::{InvalidGroupOverride, validate_group_overrides},
+    layers::{Layers, Overrides, Source},
+    load::{accepted, similar},
+    page::settings_page,
+    properties::{MalformedEscape, Property, parse as parse_properties},
+    setting::{Importance, Kind, Scope, Setting, Status, Update},
+    topic_overrides::{InvalidOverride, validate_topic_overrides},
+    valid::Valid,
+    value::InvalidValue,
+};

@@ -1,4 +1,4 @@
-//! `docs/configs.md`, made from the table.
+//! Generates `docs/configs.md` from the table of settings.
 
 use std::fmt::Write as _;
 
@@ -7,37 +7,41 @@ use super::setting::{Scope, Setting, Status, Update};
 use super::table;
 
 const HEAD: &str = "\
-# Settings
+# Settings reference
 
-Made from the table in `src/config/table`; `highwater config explain KEY` says the same and what is in force.
+This page is generated from `src/config/table`. `highwater config explain KEY` prints the same information together with the
+effective value.
 
-[Configuration](configuration.md) describes the sources of settings, their precedence and what is refused.
+Precedence: flags, then environment variables, then the properties file. [Configuration](configuration.md) describes these
+sources and the configurations that fail startup.
 
-Kafka's settings take plain numbers. Those of Highwater also take units: `64KiB`, `256MiB`, `2GiB`; `500ms`, `30s`, `5m`.
+Kafka's settings take plain numbers. `highwater.*` settings also accept units: `64KiB`, `256MiB`, `2GiB`; `500ms`, `30s`, `5m`.
 
-Started without a properties file, Highwater listens on 127.0.0.1:9092, keeps its data in `./highwater-data`, uses
-replication factor 1 for internal topics, lets the first member of a group start at once and leaves the size of
-receive buffers to the system.
+Without a properties file, Highwater listens on 127.0.0.1:9092, stores its data in `./highwater-data`, uses replication factor 1
+for internal topics, has no initial rebalance delay and uses the system's default socket receive buffer.
 
-What each setting does here:
+| status | meaning |
+|---|---|
+| supported | The setting works as in Kafka, or as described. |
+| not yet | The value is validated and reported, but the feature is not implemented yet. |
+| ignored | The value is accepted, but does not apply to Highwater. |
 
-- **acts**: as in Kafka.
-- **later**: it is checked and shown, what it controls is not built yet.
-- **no**: it is accepted, what it controls does not exist in Highwater.
+If a setting is not supported and its value would make a difference in Kafka, the broker logs a warning at startup.
 
-A setting of the last two kinds is named in a warning at start if its value would make a difference in Kafka.
+A topic or group without an override uses the first of its broker synonyms that has a value. A dynamic broker setting can be
+changed without a restart.
 ";
 
-/// The page.
+/// Renders `docs/configs.md`.
 pub fn settings_page() -> String {
     let mut page = HEAD.to_owned();
     page.push_str("\n## Topics\n\n");
-    page.push_str("| setting | accepts | default | broker settings behind it | here | |\n|---|---|---|---|---|---|\n");
+    page.push_str("| setting | accepts | default | broker synonyms | status | description |\n|---|---|---|---|---|---|\n");
     for row in table::TOPIC {
         resource_row(&mut page, row);
     }
-    page.push_str("\n## A group's own\n\n");
-    page.push_str("| setting | accepts | default | broker setting behind it | here | |\n|---|---|---|---|---|---|\n");
+    page.push_str("\n## Groups\n\n");
+    page.push_str("| setting | accepts | default | broker synonym | status | description |\n|---|---|---|---|---|---|\n");
     for row in table::GROUP {
         resource_row(&mut page, row);
     }
@@ -45,7 +49,7 @@ pub fn settings_page() -> String {
         // Writing to a string cannot fail.
         let _ = write!(
             page,
-            "\n## {group}\n\n| setting | accepts | default | changes while it runs | here | |\n|---|---|---|---|---|---|\n"
+            "\n## {group}\n\n| setting | accepts | default | dynamic | status | description |\n|---|---|---|---|---|---|\n"
         );
         for row in *rows {
             broker_row(&mut page, row);
@@ -62,7 +66,7 @@ fn resource_row(page: &mut String, row: &Setting) {
 fn broker_row(page: &mut String, row: &Setting) {
     let update = match row.scope {
         Scope::Broker(Update::ReadOnly) | Scope::Topic { .. } | Scope::Group { .. } => "no",
-        Scope::Broker(Update::PerBroker) => "no (only in Kafka)",
+        Scope::Broker(Update::PerBroker) => "no (per broker in Kafka)",
         Scope::Broker(Update::ClusterWide) => "yes",
     };
     line(page, row, update);
@@ -75,9 +79,9 @@ fn line(page: &mut String, row: &Setting, middle: &str) {
         Some(text) => format!("`{text}`"),
     };
     let here = match row.status {
-        Status::Acts => "acts",
-        Status::Later => "later",
-        Status::NotHere => "no",
+        Status::Acts => "supported",
+        Status::Later => "not yet",
+        Status::NotHere => "ignored",
     };
     let _ = writeln!(
         page,

@@ -1,19 +1,18 @@
-//! Checks of the directories that hold data. A missing directory is created, so a garbled path
-//! would start an empty cluster beside the intended one.
+//! Validates data directory paths. A missing directory is created, so a mistyped path would
+//! silently start an empty cluster.
 
-use super::broker_settings::Conflict;
+use super::findings::{Conflict, Findings};
 use super::layers::Layers;
-use super::load::Findings;
 use super::value::Value;
 
-/// The settings that name such directories.
+/// The settings that name data directories.
 pub(super) const KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
 
 pub(super) const WINDOWS_PATH: &str = "this looks like a Windows path (a drive letter or \
     backslashes, which a properties file reads as escapes); use a path of this system, such as \
     /var/lib/kafka";
 
-/// Refuses paths that cannot be meant literally.
+/// Rejects paths that cannot be meant literally.
 pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     let has_log_dirs = layers.statics.get("log.dirs").is_some();
     for key in KEYS.into_iter().filter(|key| *key != "log.dir" || !has_log_dirs) {
@@ -24,7 +23,7 @@ pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     Ok(())
 }
 
-/// Warns where the data may go to another place than the operator expects.
+/// Warns if the data may be stored somewhere other than the operator expects.
 pub(super) fn warn(layers: Layers<'_>, findings: &mut Findings) {
     let given = |key| layers.statics.get(key);
     match (given("log.dirs"), given("log.dir")) {
@@ -67,14 +66,14 @@ fn refusal(path: &str) -> Option<&'static str> {
         Some("the path is not valid UTF-8")
     } else if path.contains("${") {
         Some(
-            "the path contains a variable that nothing has replaced; a config provider's placeholder is written ${provider:key}",
+            "the path contains an unexpanded variable; a config provider's placeholder is written ${provider:key}",
         )
     } else {
         None
     }
 }
 
-/// Shell or YAML syntax that Kafka, too, takes literally.
+/// Detects shell or YAML syntax, which is taken literally, as in Kafka.
 fn oddity(path: &str) -> Option<&'static str> {
     if path.starts_with(['"', '\'', '\u{201c}', '\u{2018}']) {
         Some("starts with a quotation mark")

@@ -1,5 +1,5 @@
-//! Java's `.properties` syntax as `java.util.Properties.load` reads it: `=`, `:` or white space after the key, comments with
-//! `#` and `!`, continuation lines, `\t \n \r \f \uXXXX` escapes.
+//! Java's `.properties` syntax as `java.util.Properties.load` reads it: `=`, `:` or white space
+//! after the key, comments with `#` and `!`, continuation lines, `\t \n \r \f \uXXXX` escapes.
 //!
 //! Unlike Java, this detects the encoding (see `encoding`) and takes no-break and zero-width
 //! spaces, which come with text copied from web pages, for white space.
@@ -20,7 +20,7 @@ pub struct Property {
     pub line: usize,
 }
 
-/// Java refuses the whole file for this, and for nothing else.
+/// A malformed `\uXXXX` escape, the only syntax error for which Java rejects a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: malformed \\uXXXX escape")]
 pub struct MalformedEscape {
@@ -38,14 +38,14 @@ pub(super) struct Entry {
     pub(super) has_broken_continuation: bool,
 }
 
-/// The entries of a file in their order, duplicates included.
+/// Parses the entries of a file in order, including duplicates.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, MalformedEscape> {
     let decoded = encoding::decode(bytes).map(|decoded| decoded.text);
     let text = decoded.unwrap_or_else(|_| encoding::decode_narrow(bytes));
     entries(&text).map(|entry| entry.map(|entry| entry.property).map_err(|(e, _)| e)).collect()
 }
 
-/// As [`parse`], for decoded text. An error comes with the key, if that much could be read.
+/// Like [`parse`], for decoded text. An error includes the key if it could be read.
 pub(super) fn entries(
     text: &str,
 ) -> impl Iterator<Item = Result<Entry, (MalformedEscape, Option<String>)>> {
@@ -75,7 +75,8 @@ fn has_dropped_backslash(line: &str) -> bool {
     false
 }
 
-/// Joins continued lines and drops comments and blank lines; each with the number of its first line.
+/// Joins continued lines and drops comments and blank lines; each with the number of its first
+/// line.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
@@ -102,7 +103,7 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
 }
 
-/// The line without its last backslash if that one continues it: an odd number of them at the end.
+/// Strips the continuation backslash, if the line ends with an odd number of backslashes.
 fn continued(line: &str) -> Option<&str> {
     let backslashes = line.bytes().rev().take_while(|&b| b == b'\\').count();
     if backslashes % 2 == 1 { line.strip_suffix('\\') } else { None }
@@ -131,7 +132,8 @@ fn skip_blanks(rest: &mut Peekable<Chars<'_>>) {
     while rest.next_if(|&c| is_blank(c)).is_some() {}
 }
 
-/// Resolves escapes up to the first bare character that `ends`, which stays in `rest`.
+/// Resolves escapes up to the first unescaped character for which `ends` is true, which stays in
+/// `rest`.
 fn unescape_until(rest: &mut Peekable<Chars<'_>>, ends: impl Fn(char) -> bool) -> Option<String> {
     let mut units: Vec<u16> = Vec::new();
     let mut buffer = [0; 2];

@@ -18,9 +18,9 @@ use crate::env;
 const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
-/// Longest value after its placeholders are replaced.
+/// The maximum length of a value after its placeholders are replaced.
 const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Most files that the providers of one configuration read.
+/// The maximum number of files that the providers of one configuration read.
 const FILES_MAX: usize = 256;
 
 /// The providers of one configuration.
@@ -28,7 +28,7 @@ pub(super) struct Providers<'a> {
     /// The values of `config.providers` and of the keys below it.
     settings: BTreeMap<&'a str, &'a str>,
     variables: &'a [(String, String)],
-    /// Each file is read once: it may be a pipe.
+    /// Each file is read only once, because it may be a pipe.
     files: BTreeMap<PathBuf, Vec<u8>>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Providers<'a> {
             || matches!(class_of(".param.allowlist.pattern"), Some(Class::Environment))
     }
 
-    /// The text with its placeholders replaced; `None` if it has none.
+    /// Replaces the placeholders in `text`. Returns `None` if it has none.
     pub(super) fn resolve<'t>(&mut self, text: &'t str) -> Result<Option<String>, Unresolved<'t>> {
         let mut resolved = String::new();
         let mut rest = text;
@@ -158,7 +158,7 @@ impl<'a> Providers<'a> {
         text.map(|decoded| decoded.text).map_err(|error| error.to_string())
     }
 
-    /// Checks the real path, so that neither `..` nor a link leads out of `allowed.paths`.
+    /// Checks the canonical path, so that neither `..` nor a symlink can escape `allowed.paths`.
     fn allowed_path(&self, placeholder: &Placeholder<'_>) -> Result<PathBuf, String> {
         if placeholder.path.is_empty() {
             return Err("this provider needs a path: ${provider:path:key}".to_owned());

@@ -1,34 +1,34 @@
-//! What is known about one setting: a row of the table.
+//! The definition of a setting, and the macros that declare the rows of the table.
 
 use super::valid::Valid;
 
-/// One setting of a broker or of a topic.
+/// The definition of a broker, topic or group setting.
 #[derive(Debug, PartialEq)]
 pub struct Setting {
-    /// Kafka's key, or ours under `highwater.`.
+    /// Kafka's key, or a Highwater key starting with `highwater.`.
     pub name: &'static str,
-    /// Type of the value.
+    /// The type of the value.
     pub kind: Kind,
-    /// Value unless set, as text; `None` where Kafka has null.
+    /// The unparsed default; `None` where Kafka's default is null.
     pub default: Option<&'static str>,
     /// Accepted values.
     pub valid: Valid,
-    /// Kafka's own rating.
+    /// Kafka's importance rating.
     pub importance: Importance,
     /// Where it can be set.
     pub scope: Scope,
-    /// Whether it changes anything here.
+    /// Whether Highwater supports it.
     pub status: Status,
     /// One or two sentences, without markup.
     pub doc: &'static str,
 }
 
-/// Type of a value (Kafka's `ConfigDef.Type`, and two for our own settings).
+/// The type of a value: Kafka's `ConfigDef.Type`, plus two types for Highwater's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `true` or `false`.
     Boolean,
-    /// Text.
+    /// A string.
     String,
     /// 32-bit integer.
     Int,
@@ -38,19 +38,20 @@ pub enum Kind {
     Long,
     /// 64-bit float.
     Double,
-    /// Texts separated by commas.
+    /// Comma-separated strings.
     List,
     /// Name of a Java class.
     Class,
-    /// Text that is never shown.
+    /// A string that is never displayed.
     Password,
     /// Bytes, optionally with a suffix such as `MiB` (`highwater.` only); a `Long` for clients.
     Bytes,
-    /// Milliseconds, optionally with a suffix such as `s` (`highwater.` only); a `Long` for clients.
+    /// Milliseconds, optionally with a suffix such as `s` (`highwater.` only); a `Long` for
+    /// clients.
     Millis,
 }
 
-/// How much a setting matters.
+/// Kafka's `ConfigDef.Importance`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Importance {
@@ -64,37 +65,37 @@ pub enum Importance {
 pub enum Scope {
     /// On the broker.
     Broker(Update),
-    /// On a topic; without an override the first broker setting named here that has a value decides.
+    /// On a topic. Without an override, the first synonym that has a value applies.
     Topic {
-        /// In the order in which they are asked.
+        /// Broker settings, in order of precedence.
         synonyms: &'static [&'static str],
     },
-    /// On a group; without an override the broker setting named here decides.
+    /// On a group. Without an override, the synonym applies.
     Group {
-        /// One or none.
+        /// At most one broker setting.
         synonyms: &'static [&'static str],
     },
 }
 
-/// Whether a broker setting can change while the broker runs (Kafka's `DynamicBrokerConfig`).
+/// The dynamic update mode of a broker setting (Kafka's `DynamicBrokerConfig`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// Only by a restart.
+    /// Changing it requires a restart.
     ReadOnly,
-    /// On one broker.
+    /// Can be set dynamically per broker.
     PerBroker,
-    /// On one broker or as the default of all.
+    /// Can be set dynamically per broker or as a cluster-wide default.
     ClusterWide,
 }
 
-/// What a setting does here.
+/// Whether Highwater supports a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It acts as in Kafka.
+    /// Supported, as in Kafka.
     Acts,
-    /// It is checked and shown; what it controls is not built yet.
+    /// Not supported yet: it is validated and described, but has no effect.
     Later,
-    /// It is accepted; what it controls does not exist in this design.
+    /// Ignored: it is accepted, but does not apply to Highwater's design.
     NotHere,
 }
 
@@ -104,17 +105,18 @@ impl Setting {
         self.name.starts_with("highwater.")
     }
 
-    /// True for a secret: its value is never shown.
+    /// True if the value is a secret that must never be displayed.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
 
-    /// True if only a restart changes it.
+    /// True if changing it requires a restart.
     pub fn is_read_only(&self) -> bool {
         self.scope == Scope::Broker(Update::ReadOnly)
     }
 
-    /// Broker settings that one of a topic or group falls back on; empty for a broker setting.
+    /// Returns the broker settings that a topic or group setting falls back to; empty for a broker
+    /// setting.
     pub fn synonyms(&self) -> &'static [&'static str] {
         match self.scope {
             Scope::Broker(_) => &[],
@@ -189,7 +191,7 @@ macro_rules! topic_settings {
     };
 }
 
-/// Rows of group settings: as those of topics.
+/// Rows of group settings, in the same format as those of topics.
 macro_rules! group_settings {
     ($($name:literal: $kind:ident = $default:tt, $valid:expr, $importance:ident, [$($synonym:literal)?], $status:ident => $doc:expr;)*) => {
         &[$(Setting {
@@ -223,9 +225,9 @@ macro_rules! update {
 
 #[rustfmt::skip]
 macro_rules! status {
-    (acts) => { crate::config::setting::Status::Acts };
-    (later) => { crate::config::setting::Status::Later };
-    (not_here) => { crate::config::setting::Status::NotHere };
+    (supported) => { crate::config::setting::Status::Acts };
+    (not_yet) => { crate::config::setting::Status::Later };
+    (ignored) => { crate::config::setting::Status::NotHere };
 }
 
 pub(super) use {default, group_settings, settings, status, topic_settings, update};

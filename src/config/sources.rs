@@ -1,21 +1,22 @@
-//! Merges the sources into one list of assignments, one for each key. The values are still text.
+//! Merges the config sources into one unparsed assignment per key.
 //!
-//! From weakest to strongest: built-in defaults, `HIGHWATER_DEFAULT_*` variables, the properties
-//! file, other variables, flags. A default never displaces what an operator wrote under a related
-//! key: `log.dir` beats a default for `log.dirs`.
+//! From lowest to highest precedence: built-in defaults, `HIGHWATER_DEFAULT_*` variables, the
+//! properties file, other variables, flags. A default never overrides what an operator set under a
+//! related key: `log.dir` takes precedence over a default for `log.dirs`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use super::environment::{default_of_variable, setting_of_variable};
+use super::findings::{Findings, Note};
 use super::layers::Origin;
-use super::load::{Findings, Note, PropertiesFile, Sources};
 use super::properties::{self, Entry};
 use super::{encoding, listeners};
 
-/// Largest properties file, and largest file that a config provider reads.
+/// The size limit for a properties file and for a file read by a config provider.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What takes the place of Kafka's default when there is no properties file.
+/// Defaults that replace Kafka's when there is no properties file.
 const OWN_START: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("listeners", "PLAINTEXT://127.0.0.1:9092"),
@@ -32,18 +33,42 @@ const OWN_START: &[(&str, &str)] = &[
 const DISPLACED_DEFAULTS: &[(&str, &str)] =
     &[("log.dirs", "log.dir"), ("advertised.listeners", "listeners")];
 
-/// One key with the text that counts for it.
+/// The inputs of [`load`](crate::config::load()). Flags override environment variables, which
+/// override the file.
+#[derive(Clone, Debug, Default)]
+pub struct Sources {
+    /// Keys and values from the command line. The last value of a key wins.
+    pub flags: Vec<(String, String)>,
+    /// Environment variables as names and values.
+    pub variables: Vec<(String, String)>,
+    /// The properties file. Without one, development defaults replace some of Kafka's defaults.
+    pub file: Option<PropertiesFile>,
+    /// The host advertised for a wildcard listener that has no advertised address; `localhost` if
+    /// empty.
+    pub host_name: String,
+}
+
+/// The contents of a properties file.
+#[derive(Clone, Debug)]
+pub struct PropertiesFile {
+    /// The path, used in messages.
+    pub path: PathBuf,
+    /// The raw contents; the encoding is detected.
+    pub bytes: Vec<u8>,
+}
+
+/// A key and its winning, unparsed value.
 #[derive(Debug)]
 pub(super) struct Assignment {
     pub(super) key: String,
     pub(super) text: String,
     pub(super) origin: Origin,
     pub(super) author: Author,
-    /// The file had a backslash here that escaped nothing and is gone from `text`.
+    /// The file had a backslash here that escaped nothing and was dropped from `text`.
     pub(super) has_dropped_backslash: bool,
 }
 
-/// Who chose a value.
+/// Whether a value is a default or was set explicitly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Author {
     /// Highwater or a container image.
@@ -51,7 +76,7 @@ pub(super) enum Author {
     Operator,
 }
 
-/// The assignments that count, in the order of the sources.
+/// Returns the winning assignments, in the order of their sources.
 pub(super) fn merge(sources: &Sources, findings: &mut Findings) -> Vec<Assignment> {
     let mut merge = Merge { by_key: BTreeMap::new(), count: 0, findings };
     merge.defaults(sources);
@@ -65,8 +90,8 @@ pub(super) fn merge(sources: &Sources, findings: &mut Findings) -> Vec<Assignmen
     merge.finish()
 }
 
-/// The listeners that Kafka's container images derive where the environment names only
-/// `advertised.listeners`: the same names and ports on all addresses.
+/// Derives `listeners` as Kafka's container images do when the environment sets only
+/// `advertised.listeners`: the same names and ports on the wildcard address.
 pub(super) fn derived_listeners(
     assignments: &[Assignment],
     advertised: &[String],
@@ -81,7 +106,7 @@ pub(super) fn derived_listeners(
 }
 
 struct Merge<'a> {
-    /// With the position of each among all that were read.
+    /// Each assignment with its position in reading order.
     by_key: BTreeMap<String, (usize, Assignment)>,
     count: usize,
     findings: &'a mut Findings,
@@ -130,7 +155,7 @@ impl Merge<'_> {
     }
 
     fn variables(&mut self, variables: &[(String, String)]) {
-        // The order of the environment is arbitrary, so `KAFKA_CFG_X` is made to beat `KAFKA_X`.
+        // The environment is unordered, so sort to give `KAFKA_CFG_X` precedence over `KAFKA_X`.
         let mut variables: Vec<_> = variables.iter().collect();
         variables.sort_by_key(|(name, _)| name.starts_with("KAFKA_CFG_"));
         for (name, text) in variables {
@@ -181,7 +206,7 @@ impl Merge<'_> {
     }
 }
 
-/// Recognizes an entry that is valid syntax but cannot be what its author meant.
+/// Detects an entry that is syntactically valid but cannot be what was intended.
 fn misread<'e>(entry: &'e Entry, wide: Option<&str>) -> Option<(&'e str, String)> {
     let key = entry.property.key.as_str();
     if let Some(encoding) = wide.filter(|_| !key.is_ascii()) {

@@ -1,37 +1,38 @@
-//! Checks of what people want to set on a topic (Kafka's `LogConfig.validate` and `ControllerConfigurationValidator`).
+//! Validates topic config overrides (Kafka's `LogConfig.validate` and
+//! `ControllerConfigurationValidator`).
 
 use super::layers::{Layers, Overrides};
 use super::table;
 use super::topic_settings::TopicSettings;
 use super::value::InvalidValue;
 
-/// Why topic overrides are refused: INVALID_CONFIG with Kafka's text.
+/// Invalid topic overrides, reported as INVALID_CONFIG with Kafka's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidOverride {
-    /// No such topic setting.
+    /// The key is not a topic setting.
     #[error("Unknown topic config name: {0}")]
     Unknown(String),
-    /// The value is not accepted.
+    /// The value is invalid.
     #[error(transparent)]
     Value(#[from] InvalidValue),
-    /// The values contradict each other.
+    /// The minimum compaction lag exceeds the maximum.
     #[error(
         "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
     )]
     CompactionLags {
-        /// In ms.
+        /// `min.compaction.lag.ms`.
         min: i64,
-        /// In ms.
+        /// `max.compaction.lag.ms`.
         max: i64,
     },
-    /// There is no tiered storage.
+    /// Tiered storage is not supported.
     #[error(
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
     )]
     TieredStorage,
 }
 
-/// Checks all overrides of a topic together, as they would be after the change.
+/// Validates the complete set of overrides that a topic would have after a change.
 pub fn validate_topic_overrides(
     layers: Layers<'_>,
     overrides: &Overrides,

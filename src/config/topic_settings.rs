@@ -1,22 +1,37 @@
-//! The settings in force for one topic.
+//! The effective settings of a topic.
 
 use std::time::Duration;
 
-use super::Durability;
 use super::layers::{Layers, Overrides};
 use super::table;
 use super::value::Value;
 
-/// What happens to old data (`cleanup.policy`).
+/// How old data is removed (`cleanup.policy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
-    /// Old segments go by time and size.
+    /// Old segments are deleted by age and size.
     pub delete: bool,
-    /// Only the newest record of each key stays.
+    /// Only the latest record of each key is kept.
     pub compact: bool,
 }
 
-/// A compression codec as in the lowest three attribute bits of a batch.
+/// When an acks=all append is acknowledged (`highwater.durability`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// After the data is fsynced. Appends that arrive during one fsync share the next one.
+    Fsync,
+    /// After the write to the page cache, as in Kafka.
+    Os,
+    /// Like `Os`, with a background fsync after a time or byte limit.
+    Interval {
+        /// The maximum time that data stays unsynced.
+        every: Duration,
+        /// The maximum number of unsynced bytes per partition.
+        bytes: u64,
+    },
+}
+
+/// A compression codec, as stored in the lowest three attribute bits of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
     /// Not compressed.
@@ -31,26 +46,28 @@ pub enum Codec {
     Zstd,
 }
 
-/// What stored batches are compressed with (`compression.type`).
+/// The compression of stored batches (`compression.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetCodec {
-    /// Whatever the producer chose.
+    /// Keeps the producer's codec.
     Producer,
-    /// Always this codec; batches in another one are rewritten.
+    /// Recompresses batches that use another codec.
     Fixed(Codec),
 }
 
-/// Whose clock record timestamps show (`message.timestamp.type`).
+/// The source of record timestamps (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer sets the timestamp.
     CreateTime,
-    /// The broker's at append.
+    /// The broker sets the timestamp when it appends the batch.
     LogAppendTime,
 }
 
-/// The settings in force for one topic: its own overrides over the broker's values. Sizes in bytes, times in ms.
-/// Fields are named as Kafka's keys.
+/// The effective settings of a topic: its overrides applied over the broker's values.
+///
+/// Fields are named after their Kafka keys, which `docs/configs.md` describes. Sizes are in bytes
+/// and times in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each field is the Kafka key of the same name")]
 pub struct TopicSettings {
@@ -79,7 +96,7 @@ pub struct TopicSettings {
     pub segment_index_bytes: i32,
     pub segment_jitter_ms: i64,
     pub segment_ms: i64,
-    /// `highwater.durability`.
+    /// When an acks=all append is acknowledged (`highwater.durability`).
     pub durability: Durability,
 }
 
@@ -91,8 +108,9 @@ impl Default for TopicSettings {
 }
 
 impl TopicSettings {
-    /// The settings of a topic with these overrides. An override that does not parse (written by a version that knew
-    /// better) is passed over.
+    /// Resolves the settings of a topic with these overrides. An override that does not parse, such
+    /// as one written by a newer version, is ignored.
+    #[doc(hidden)]
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
         let of = Lookup { layers, overrides };
         Self {
@@ -126,7 +144,7 @@ impl TopicSettings {
     }
 }
 
-/// Looks topic settings up: override first, then the broker's layers.
+/// Looks up a topic setting in the overrides, then in the broker's layers.
 #[derive(Clone, Copy)]
 struct Lookup<'a> {
     layers: Layers<'a>,
@@ -143,25 +161,25 @@ impl Lookup<'_> {
     fn long(self, name: &str) -> i64 {
         match self.value(name) {
             Some(Value::Number(number)) => number,
-            other => unreachable!("{name} is no number with a default: {other:?}"),
+            other => unreachable!("{name} is not a number with a default: {other:?}"),
         }
     }
 
     fn int(self, name: &str) -> i32 {
-        i32::try_from(self.long(name)).expect("the table gives it 32 bits")
+        i32::try_from(self.long(name)).expect("the setting has a 32-bit type")
     }
 
     fn double(self, name: &str) -> f64 {
         match self.value(name) {
             Some(Value::Double(number)) => number,
-            other => unreachable!("{name} is no float with a default: {other:?}"),
+            other => unreachable!("{name} is not a float with a default: {other:?}"),
         }
     }
 
     fn text(self, name: &str) -> String {
         match self.value(name) {
             Some(Value::Text(text)) => text,
-            other => unreachable!("{name} is no text with a default: {other:?}"),
+            other => unreachable!("{name} is not a string with a default: {other:?}"),
         }
     }
 
@@ -171,7 +189,7 @@ impl Lookup<'_> {
                 let has = |policy: &str| list.iter().any(|p| p == policy);
                 CleanupPolicy { delete: has("delete"), compact: has("compact") }
             }
-            other => unreachable!("cleanup.policy is no list with a default: {other:?}"),
+            other => unreachable!("cleanup.policy is not a list with a default: {other:?}"),
         }
     }
 
@@ -183,7 +201,7 @@ impl Lookup<'_> {
             "lz4" => TargetCodec::Fixed(Codec::Lz4),
             "zstd" => TargetCodec::Fixed(Codec::Zstd),
             "producer" => TargetCodec::Producer,
-            other => unreachable!("the table accepts no compression.type {other}"),
+            other => unreachable!("the table rejects compression.type {other}"),
         }
     }
 
@@ -194,7 +212,7 @@ impl Lookup<'_> {
         }
     }
 
-    /// `internal.segment.bytes` goes below the bound of `segment.bytes`, for tests.
+    /// `internal.segment.bytes` lets tests go below the minimum of `segment.bytes`.
     fn segment_bytes(self) -> i32 {
         match self.value("internal.segment.bytes") {
             Some(Value::Number(_)) => self.int("internal.segment.bytes"),

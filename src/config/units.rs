@@ -1,4 +1,5 @@
-//! Sizes and times with suffixes, for `highwater.` settings only: Kafka's keys take bare numbers.
+//! Parses sizes and durations with unit suffixes. Only `highwater.` settings accept them; Kafka's
+//! take plain numbers.
 
 const BYTE_UNITS: &[(&str, i64)] = &[
     ("KiB", 1 << 10),

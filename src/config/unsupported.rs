@@ -1,15 +1,14 @@
-//! Settings whose feature Highwater does not have: which of them stop the start, and which are
-//! logged as warnings.
+//! Decides which unsupported settings fail startup and which are logged as warnings.
 //!
-//! A start is refused where running anyway would expose data (an authorizer) or split a cluster
-//! (other nodes). Any other setting without effect is named in a warning, unless its value would
-//! change nothing on a single Kafka node either.
+//! Startup fails if continuing would expose data (an authorizer) or split a cluster (other nodes).
+//! Any other setting without effect produces a warning, unless its value would have no effect on a
+//! single Kafka node either.
 
 use std::collections::BTreeSet;
 
-use super::broker_settings::{BrokerSettings, Conflict};
-use super::layers::{Layers, Overrides, StaticValue};
-use super::load::Findings;
+use super::findings::{Conflict, Findings};
+use super::layers::{Layers, Overrides, StaticValue, StaticValues};
+use super::listeners::Listener;
 use super::setting::{Setting, Status};
 use super::table;
 use super::value::Value;
@@ -25,19 +24,15 @@ const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 /// A client chooses the keys of dynamic configs; longer ones are truncated in warnings.
 const LOGGED_KEY_CHARS_MAX: usize = 200;
 
-/// They act, but no value above 1 can be met.
+/// Supported settings for which a single node cannot satisfy a value above 1, with the consequence.
 const REPLICATION_FACTORS: [(&str, &str); 3] = [
-    ("default.replication.factor", "topics that do not ask for one replica are refused"),
+    (
+        "default.replication.factor",
+        "creating a topic fails unless the request specifies one replica",
+    ),
     ("offsets.topic.replication.factor", "the topic gets one replica"),
     ("transaction.state.log.replication.factor", "the topic gets one replica"),
 ];
-
-impl BrokerSettings {
-    /// Whether the operator accepts that ACLs are not enforced.
-    pub(crate) fn allows_unenforced_acls(&self) -> bool {
-        Layers::of_statics(&self.statics).flag(ALLOW_UNENFORCED_ACLS)
-    }
-}
 
 pub(super) fn check_authorizer(layers: Layers<'_>) -> Result<(), Conflict> {
     if layers.text(AUTHORIZER).is_none() || layers.flag(ALLOW_UNENFORCED_ACLS) {
@@ -50,7 +45,7 @@ pub(super) fn check_authorizer(layers: Layers<'_>) -> Result<(), Conflict> {
     Err(Conflict { key: AUTHORIZER, reason })
 }
 
-/// Refuses a node that expects other nodes. `node` is `None` if the configuration has no id.
+/// Rejects a configuration that expects other nodes. `node` is `None` if no node id is configured.
 pub(super) fn check_single_node(
     layers: Layers<'_>,
     node: Option<BrokerId>,
@@ -72,7 +67,7 @@ pub(super) fn check_single_node(
         return refuse(BOOTSTRAP_SERVERS, format!("{} controllers are listed", servers.len()));
     }
     if let Some((key, controller)) = separate_controller(layers) {
-        // Kafka's stock broker.properties: one machine, on which this process does the work of both.
+        // Kafka's stock broker.properties names a local controller; this process takes both roles.
         return match is_loopback(host_of(&controller)) {
             true => Ok(()),
             false => refuse(key, "with process.roles=broker the controller is another node".into()),
@@ -86,7 +81,7 @@ pub(super) fn check_single_node(
     Ok(())
 }
 
-/// The entries of a list, also where they are separated by semicolons or spaces by mistake.
+/// Splits a list, also at semicolons and spaces used as separators by mistake.
 fn members(layers: Layers<'_>, key: &str) -> Vec<String> {
     let list = layers.list(key).join(",");
     let entries = list.split(|c: char| matches!(c, ',' | ';') || c.is_whitespace());
@@ -100,29 +95,29 @@ fn separate_controller(layers: Layers<'_>) -> Option<(&'static str, String)> {
     first(VOTERS).or_else(|| first(BOOTSTRAP_SERVERS)).filter(|_| is_broker_only)
 }
 
-/// Warns about each setting that would change what Kafka does and changes nothing here.
-pub(super) fn warn(settings: &BrokerSettings, findings: &mut Findings) {
-    let given = |row: &'static Setting| Some((row, settings.statics.get(row.name)?));
+/// Warns about each setting that would change Kafka's behaviour but has no effect here.
+pub(super) fn warn(statics: &StaticValues, listeners: &[Listener], findings: &mut Findings) {
+    let given = |row: &'static Setting| Some((row, statics.get(row.name)?));
     for (row, given) in table::broker_settings().filter_map(given) {
-        if row.status != Status::Acts && !is_neutral(row, given, settings) {
+        if row.status != Status::Acts && !is_neutral(row, given, listeners) {
             findings.warn(&given.origin, row.name, &without_effect(row));
         }
     }
-    if let Some((key, _)) = separate_controller(Layers::of_statics(&settings.statics))
-        && let Some(given) = settings.statics.get(key)
+    if let Some((key, _)) = separate_controller(Layers::of_statics(statics))
+        && let Some(given) = statics.get(key)
     {
         let text = "names a controller that is not contacted: this node is a cluster of its own";
         findings.warn(&given.origin, key, text);
     }
     for (key, consequence) in REPLICATION_FACTORS {
-        if let Some(StaticValue { value: Value::Number(2..), origin }) = settings.statics.get(key) {
+        if let Some(StaticValue { value: Value::Number(2..), origin }) = statics.get(key) {
             findings.warn(origin, key, &format!("cannot be met by a single node: {consequence}"));
         }
     }
 }
 
-/// Warnings about those of the dynamic `overrides` that are stored and not applied; `row_of` is
-/// the table of their resource type.
+/// Returns warnings for the dynamic `overrides` that are stored but not applied. `row_of` looks up
+/// a setting of their resource type.
 pub(crate) fn ineffective_overrides(
     overrides: &Overrides,
     row_of: fn(&str) -> Option<&'static Setting>,
@@ -134,7 +129,7 @@ pub(crate) fn ineffective_overrides(
             Some((_, Err(_))) => "has no effect: its value is invalid".to_owned(),
             Some((row, Ok(value))) if row.default_value().as_ref() == Some(&value) => return None,
             Some((row, Ok(_))) if row.status != Status::Acts => without_effect(row),
-            Some(_) if key == "config.providers" => "has no effect after the start".to_owned(),
+            Some(_) if key == "config.providers" => "has no effect after startup".to_owned(),
             Some(_) => return None,
         };
         let key: String = key.escape_debug().take(LOGGED_KEY_CHARS_MAX).collect();
@@ -157,14 +152,14 @@ fn without_effect(row: &Setting) -> String {
     }
 }
 
-/// True for Kafka's default, and for what every single-node configuration has to say.
-fn is_neutral(row: &Setting, given: &StaticValue, settings: &BrokerSettings) -> bool {
+/// True for Kafka's default, and for values that every single-node configuration contains.
+fn is_neutral(row: &Setting, given: &StaticValue, listeners: &[Listener]) -> bool {
     match (row.name, &given.value) {
         (_, value) if row.default_value().as_ref() == Some(value) => true,
         // `check_single_node` has accepted the voter.
         (VOTERS | "inter.broker.listener.name", _) => true,
         (BOOTSTRAP_SERVERS, Value::List(servers)) => {
-            servers.iter().all(|server| is_this_host(server, settings))
+            servers.iter().all(|server| is_this_host(server, listeners))
         }
         (
             "transaction.state.log.min.isr"
@@ -176,10 +171,9 @@ fn is_neutral(row: &Setting, given: &StaticValue, settings: &BrokerSettings) -> 
     }
 }
 
-fn is_this_host(address: &str, settings: &BrokerSettings) -> bool {
+fn is_this_host(address: &str, listeners: &[Listener]) -> bool {
     let host = host_of(address);
-    is_loopback(host)
-        || settings.listeners.iter().any(|own| own.host == host || own.advertised_host == host)
+    is_loopback(host) || listeners.iter().any(|own| own.host == host || own.advertised_host == host)
 }
 
 fn is_loopback(host: &str) -> bool {

@@ -1,4 +1,4 @@
-//! Accepted values, with Kafka's words for what is wrong (`ConfigDef.Range`, `ValidString`, `ValidList`).
+//! Value constraints, with Kafka's error messages (`ConfigDef.Range`, `ValidString`, `ValidList`).
 
 use std::fmt;
 
@@ -7,27 +7,27 @@ use super::value::Value;
 /// Which values of its type a setting accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Valid {
-    /// All.
+    /// Any value.
     Any,
-    /// A list of at least one.
+    /// A list with at least one entry.
     NonEmptyList,
-    /// No less than.
+    /// An integer with this minimum.
     AtLeast(i64),
-    /// From the first to the second.
+    /// An integer in this inclusive range.
     Between(i64, i64),
-    /// From the first to the second, or the third.
+    /// An integer in the inclusive range of the first two values, or equal to the third.
     BetweenOr(i64, i64, i64),
-    /// A float from the first to the second.
+    /// A float in this inclusive range.
     Ratio(f64, f64),
-    /// One of these texts.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// One of these texts in any case.
+    /// One of these strings, ignoring case.
     OneOfIgnoringCase(&'static [&'static str]),
-    /// A list of some of these texts.
+    /// A list whose entries are among these strings.
     ListOf(&'static [&'static str]),
-    /// `*`, or pairs of partition and broker.
+    /// `*`, or `partition:broker` pairs.
     ThrottledReplicas,
-    /// `earliest`, `latest` or how far back.
+    /// `earliest`, `latest` or `by_duration:<ISO 8601 duration>`.
     OffsetReset,
 }
 
@@ -65,7 +65,7 @@ pub(super) const fn list_of(texts: &'static [&'static str]) -> Valid {
     Valid::ListOf(texts)
 }
 
-/// What is wrong with a value: the part that is (where it is not the whole) and why.
+/// A violated constraint. `part` is the offending list entry, if it is not the whole value.
 pub(super) struct Objection {
     pub(super) part: Option<String>,
     pub(super) reason: String,
@@ -78,7 +78,7 @@ impl From<String> for Objection {
 }
 
 impl Valid {
-    /// Checks a value of the right type.
+    /// Validates a value that already has the right type.
     pub(super) fn check(self, name: &str, value: &Value) -> Result<(), Objection> {
         match (self, value) {
             (Self::AtLeast(min), Value::Number(n)) => Ok(within(*n, min, i64::MAX)?),
@@ -163,7 +163,7 @@ fn offset_reset(name: &str, text: &str) -> Result<(), String> {
     ))
 }
 
-/// An ISO 8601 duration in days, hours, minutes and seconds, as `java.time.Duration` reads those that are not negative.
+/// Accepts the non-negative ISO 8601 durations that `java.time.Duration` parses.
 fn is_iso_duration(text: &str) -> bool {
     let text = text.to_ascii_uppercase();
     let Some(text) = text.strip_prefix('P') else { return false };
@@ -175,7 +175,7 @@ fn is_iso_duration(text: &str) -> bool {
     }
 }
 
-/// `nHnMn.nS`, at least one of them.
+/// Accepts `nHnMn.nS` with at least one component.
 fn is_iso_time(text: &str) -> bool {
     let mut rest = text;
     for unit in ['H', 'M'] {
@@ -202,7 +202,8 @@ fn is_count(digits: &str) -> bool {
 }
 
 impl fmt::Display for Valid {
-    /// For people: in error messages and in the documentation. Empty if every value of the type is accepted.
+    /// Describes the constraint for error messages and docs. Empty if every value of the type is
+    /// accepted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Any => Ok(()),

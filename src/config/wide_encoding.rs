@@ -18,8 +18,8 @@ pub(crate) const WIDE_ENCODINGS: [WideEncoding; 4] = [
 ];
 
 impl WideEncoding {
-    /// The valid text at the start, its length in `bytes`, and whether the rest may be the start of
-    /// a valid character.
+    /// Decodes the valid prefix of `bytes`. Returns the text, its encoded length, and whether the
+    /// rest may be an incomplete valid character.
     pub(crate) fn decode_prefix(&self, bytes: &[u8]) -> (String, usize, bool) {
         let width = self.mark.len();
         let push = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);

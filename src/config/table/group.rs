@@ -1,68 +1,67 @@
-//! What a group can set for itself (resource type GROUP, Kafka's `GroupConfig`).
+//! Group-level settings (resource type GROUP, Kafka's `GroupConfig`).
 
 use super::super::setting::{Setting, group_settings};
 use super::super::valid::*;
 
 const ASSIGNOR_THREAD: &str =
-    "In Kafka, whether another thread makes assignments; internal there, without meaning here.";
-const SHARE_GROUPS: &str = "For share groups (KIP-932), which are not built yet.";
-const STREAMS_GROUPS: &str = "For streams groups (KIP-1071), which are not built.";
+    "An internal Kafka setting that computes assignments on a background thread.";
+const SHARE_GROUPS: &str = "Configures share groups (KIP-932), which are not supported yet.";
+const STREAMS_GROUPS: &str = "Configures streams groups (KIP-1071), which are not supported.";
 
-/// The rows, by name.
 pub(super) const ROWS: &[Setting] = group_settings! {
-    "consumer.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.consumer.assignment.interval.ms"], acts
-        => "Shortest time between two assignments of a consumer group.";
-    "consumer.assignor.offload.enable": Boolean = "true", ANY, Medium, [], not_here
+    "consumer.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.consumer.assignment.interval.ms"], supported
+        => "The minimum time between two assignment computations of a consumer group.";
+    "consumer.assignor.offload.enable": Boolean = "true", ANY, Medium, [], ignored
         => ASSIGNOR_THREAD;
-    "consumer.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.consumer.heartbeat.interval.ms"], acts
-        => "How often members of a consumer group of the new protocol (KIP-848) are told to send heartbeats.";
-    "consumer.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.consumer.session.timeout.ms"], acts
-        => "A member of a consumer group of the new protocol (KIP-848) is out once it was silent for this time.";
-    "errors.deadletterqueue.copy.record.enable": Boolean = "false", ANY, Medium, [], later
+    "consumer.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.consumer.heartbeat.interval.ms"], supported
+        => "The heartbeat interval for members of a consumer-protocol group (KIP-848).";
+    "consumer.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.consumer.session.timeout.ms"], supported
+        => "The time without a heartbeat after which a member of a consumer-protocol group (KIP-848) is removed.";
+    "errors.deadletterqueue.copy.record.enable": Boolean = "false", ANY, Medium, [], not_yet
         => SHARE_GROUPS;
-    "errors.deadletterqueue.topic.name": String = "", ANY, Medium, [], later
+    "errors.deadletterqueue.topic.name": String = "", ANY, Medium, [], not_yet
         => SHARE_GROUPS;
-    "share.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.share.assignment.interval.ms"], later
+    "share.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.share.assignment.interval.ms"], not_yet
         => SHARE_GROUPS;
-    "share.assignor.offload.enable": Boolean = "true", ANY, Medium, [], not_here
+    "share.assignor.offload.enable": Boolean = "true", ANY, Medium, [], ignored
         => ASSIGNOR_THREAD;
-    "share.auto.offset.reset": String = "latest", OFFSET_RESET, Medium, [], later
+    "share.auto.offset.reset": String = "latest", OFFSET_RESET, Medium, [], not_yet
         => SHARE_GROUPS;
-    "share.delivery.count.limit": Int = "5", at_least(2), Medium, ["group.share.delivery.count.limit"], later
+    "share.delivery.count.limit": Int = "5", at_least(2), Medium, ["group.share.delivery.count.limit"], not_yet
         => SHARE_GROUPS;
-    "share.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.share.heartbeat.interval.ms"], later
+    "share.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.share.heartbeat.interval.ms"], not_yet
         => SHARE_GROUPS;
-    "share.isolation.level": String = "read_uncommitted", one_of(&["read_committed", "read_uncommitted"]), Medium, [], later
+    "share.isolation.level": String = "read_uncommitted", one_of(&["read_committed", "read_uncommitted"]), Medium, [], not_yet
         => SHARE_GROUPS;
-    "share.partition.max.record.locks": Int = "2000", at_least(100), Medium, ["group.share.partition.max.record.locks"], later
+    "share.partition.max.record.locks": Int = "2000", at_least(100), Medium, ["group.share.partition.max.record.locks"], not_yet
         => SHARE_GROUPS;
-    "share.record.lock.duration.ms": Int = "30000", at_least(1000), Medium, ["group.share.record.lock.duration.ms"], later
+    "share.record.lock.duration.ms": Int = "30000", at_least(1000), Medium, ["group.share.record.lock.duration.ms"], not_yet
         => SHARE_GROUPS;
-    "share.renew.acknowledge.enable": Boolean = "true", ANY, Medium, [], later
+    "share.renew.acknowledge.enable": Boolean = "true", ANY, Medium, [], not_yet
         => SHARE_GROUPS;
-    "share.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.share.session.timeout.ms"], later
+    "share.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.share.session.timeout.ms"], not_yet
         => SHARE_GROUPS;
-    "streams.acceptable.recovery.lag": Long = "10000", at_least(0), Medium, [], not_here
+    "streams.acceptable.recovery.lag": Long = "10000", at_least(0), Medium, [], ignored
         => STREAMS_GROUPS;
-    "streams.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.streams.assignment.interval.ms"], not_here
+    "streams.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.streams.assignment.interval.ms"], ignored
         => STREAMS_GROUPS;
-    "streams.assignor.name": String = null, ANY, Medium, ["group.streams.assignors"], not_here
+    "streams.assignor.name": String = null, ANY, Medium, ["group.streams.assignors"], ignored
         => STREAMS_GROUPS;
-    "streams.assignor.offload.enable": Boolean = "true", ANY, Medium, [], not_here
+    "streams.assignor.offload.enable": Boolean = "true", ANY, Medium, [], ignored
         => ASSIGNOR_THREAD;
-    "streams.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.streams.heartbeat.interval.ms"], not_here
+    "streams.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.streams.heartbeat.interval.ms"], ignored
         => STREAMS_GROUPS;
-    "streams.initial.rebalance.delay.ms": Int = "3000", at_least(0), Medium, ["group.streams.initial.rebalance.delay.ms"], not_here
+    "streams.initial.rebalance.delay.ms": Int = "3000", at_least(0), Medium, ["group.streams.initial.rebalance.delay.ms"], ignored
         => STREAMS_GROUPS;
-    "streams.num.standby.replicas": Int = "0", at_least(0), Medium, ["group.streams.num.standby.replicas"], not_here
+    "streams.num.standby.replicas": Int = "0", at_least(0), Medium, ["group.streams.num.standby.replicas"], ignored
         => STREAMS_GROUPS;
-    "streams.num.warmup.replicas": Int = "2", at_least(0), Medium, [], not_here
+    "streams.num.warmup.replicas": Int = "2", at_least(0), Medium, [], ignored
         => STREAMS_GROUPS;
-    "streams.rack.aware.assignment.tags": List = "", ANY, Low, ["group.streams.rack.aware.assignment.tags"], not_here
+    "streams.rack.aware.assignment.tags": List = "", ANY, Low, ["group.streams.rack.aware.assignment.tags"], ignored
         => STREAMS_GROUPS;
-    "streams.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.streams.session.timeout.ms"], not_here
+    "streams.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.streams.session.timeout.ms"], ignored
         => STREAMS_GROUPS;
-    "streams.task.offset.interval.ms": Int = "60000", at_least(1), Medium, [], not_here
+    "streams.task.offset.interval.ms": Int = "60000", at_least(1), Medium, [], ignored
         => STREAMS_GROUPS;
 };
 

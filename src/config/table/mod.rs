@@ -1,7 +1,8 @@
-//! The one table of settings: every key of Apache Kafka 4.4 that is not internal, and our own.
+//! The table of settings: every non-internal key of Apache Kafka 4.4, and Highwater's own.
 //!
-//! Names, types, defaults, bounds, importance and update modes are those of Kafka's `ConfigDef`s; the docs say what a setting does here.
-//! A row generates parsing, DescribeConfigs, the checks of AlterConfigs, `docs/configs.md` and `highwater config`.
+//! Names, types, defaults, bounds, importance and update modes match Kafka's `ConfigDef`s. The
+//! descriptions state what a setting does in Highwater. The rows drive parsing, DescribeConfigs,
+//! the validation of AlterConfigs, `docs/configs.md` and `highwater config`.
 
 mod cluster;
 mod group;
@@ -20,23 +21,23 @@ use std::sync::LazyLock;
 
 use super::setting::Setting;
 
-/// Broker settings in groups, for people.
+/// Broker settings, grouped into the sections of the docs.
 pub const BROKER_GROUPS: &[(&str, &[Setting])] = &[
-    ("Highwater's own", highwater::ROWS),
+    ("Highwater-specific settings", highwater::ROWS),
     ("Identity, metadata, replication, quotas", cluster::ROWS),
     ("Network", network::ROWS),
     ("Storage", storage::ROWS),
-    ("Topics", topics::ROWS),
+    ("Topic creation and deletion", topics::ROWS),
     ("Groups and offsets", groups::ROWS),
     ("Transactions, producers, share state", transactions::ROWS),
     ("Security", security::ROWS),
     ("Tiered storage and metric reporters", tiered::ROWS),
 ];
 
-/// Topic settings, by name.
+/// Topic settings, sorted by name.
 pub const TOPIC: &[Setting] = topic::ROWS;
 
-/// Group settings, by name.
+/// Group settings, sorted by name.
 pub const GROUP: &[Setting] = group::ROWS;
 
 /// Settings of Kafka's `StandardAuthorizer`; DescribeConfigs lists them only where they are set.

@@ -1,4 +1,4 @@
-//! The page of settings.
+//! Keeps `docs/configs.md` in sync with the table of settings.
 
 use crate::config::settings_page;
 
@@ -12,6 +12,6 @@ fn the_page_of_settings_is_up_to_date() {
     let page = std::fs::read_to_string(path).expect("docs/configs.md");
     assert!(
         page == settings_page(),
-        "docs/configs.md is not what the table gives: run with HIGHWATER_WRITE_DOCS=1"
+        "docs/configs.md is stale; regenerate it by running this test with HIGHWATER_WRITE_DOCS=1"
     );
 }

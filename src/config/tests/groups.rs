@@ -1,8 +1,8 @@
-//! Settings of groups: what a group may set for itself, and what the broker may bound it by.
+//! Group-level settings and the broker's bounds for them.
 
 use super::*;
 
-/// The broker that Kafka's verdicts are from.
+/// The configuration of the Kafka broker that the expected results were recorded from.
 const BROKER: &str = "group.consumer.min.session.timeout.ms=500\n\
     group.consumer.min.heartbeat.interval.ms=100\n\
     group.share.min.heartbeat.interval.ms=100\n\
@@ -11,7 +11,7 @@ const BROKER: &str = "group.consumer.min.session.timeout.ms=500\n\
 
 type Judged = (&'static [(&'static str, &'static str)], Result<(), &'static str>);
 
-/// Overrides of a group, and what IncrementalAlterConfigs of Apache Kafka 4.4.0 says to them.
+/// Group overrides and the result of IncrementalAlterConfigs in Apache Kafka 4.4.0.
 const KAFKA_ON_GROUP_OVERRIDES: &[Judged] = &[
     (&[("consumer.session.timeout.ms", "44999")], Ok(())),
     (

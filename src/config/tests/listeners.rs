@@ -1,4 +1,4 @@
-//! `listeners` and what belongs to them.
+//! `listeners` and related settings.
 
 use super::{refusal, settings};
 use crate::config::Listener;
@@ -47,7 +47,7 @@ fn one_port_may_be_taken_on_ipv4_and_ipv6() {
     assert_eq!(listeners(text).len(), 2);
     let refused = refusal("listeners=A://127.0.0.1:9092,B://127.0.0.1:9092");
     assert!(
-        refused.contains("Each listener must have a different port; 9092 is there twice"),
+        refused.contains("Each listener must have a different port; 9092 appears twice"),
         "{refused}"
     );
 }
@@ -77,7 +77,7 @@ fn what_cannot_be_served_is_refused_with_line_and_reason() {
         ),
         (
             "listeners=PLAINTEXT://:1,PLAINTEXT://:2",
-            "Each listener must have a different name; PLAINTEXT is there twice",
+            "Each listener must have a different name; PLAINTEXT appears twice",
         ),
         (
             "listeners=FOO://:1",
@@ -85,11 +85,11 @@ fn what_cannot_be_served_is_refused_with_line_and_reason() {
         ),
         (
             "listeners=SSL://:1",
-            "Listener SSL uses SSL: TLS and SASL are not there yet, only PLAINTEXT is",
+            "Listener SSL uses SSL: TLS and SASL are not supported yet; use PLAINTEXT",
         ),
         (
             "listeners=SASL_PLAINTEXT://:1",
-            "Listener SASL_PLAINTEXT uses SASL_PLAINTEXT: TLS and SASL are not there yet, only PLAINTEXT is",
+            "Listener SASL_PLAINTEXT uses SASL_PLAINTEXT: TLS and SASL are not supported yet; use PLAINTEXT",
         ),
     ];
     for (text, reason) in cases {
@@ -115,7 +115,7 @@ fn protocols_are_checked() {
     let refused = refusal("listener.security.protocol.map=PLAINTEXT:FOO");
     assert!(refused.contains("Invalid security protocol `FOO`"), "{refused}");
     let refused = refusal("listener.security.protocol.map=PLAINTEXT");
-    assert!(refused.contains("`PLAINTEXT` is no pair NAME:PROTOCOL"), "{refused}");
+    assert!(refused.contains("`PLAINTEXT` is not a NAME:PROTOCOL pair"), "{refused}");
 }
 
 #[test]

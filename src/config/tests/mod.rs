@@ -1,4 +1,4 @@
-//! The table of settings and what is made of it, held against Apache Kafka 4.4.0.
+//! Tests of the settings, compared with the behaviour of Apache Kafka 4.4.0.
 
 mod docs;
 mod groups;
@@ -61,8 +61,8 @@ fn names_are_unique_and_sorted_within_their_group() {
 
 type Judged = (&'static [(&'static str, &'static str)], Result<&'static str, &'static str>);
 
-/// Overrides, and what `LogConfig.validate` of Apache Kafka 4.4.0 makes of them: the first value in its canonical form, or the
-/// message. Printed by Kafka itself.
+/// Overrides and the result of `LogConfig.validate` in Apache Kafka 4.4.0: the canonical form of
+/// the first value, or the error message. Recorded from Kafka itself.
 const KAFKA_ON_TOPIC_OVERRIDES: &[Judged] = &[
     (
         &[("retention.ms", "abc")],
@@ -374,7 +374,7 @@ fn unknown_keys_warn_in_files_and_are_refused_on_the_command_line() {
     let error = load(Sources { flags, ..Sources::default() }).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "command line: num.partition: there is no such setting; did you mean num.partitions?"
+        "command line: num.partition: unknown setting; did you mean num.partitions?"
     );
 }
 
@@ -426,7 +426,8 @@ fn described_topics_show_where_each_value_comes_from() {
     assert_eq!(find("flush.ms").value.as_deref(), Some("5"));
     assert_eq!(sources("flush.ms"), [("flush.ms", Source::Topic)]);
     assert_eq!(find("retention.ms").value.as_deref(), Some("3600000"));
-    // As Kafka: hours are no value of log.retention.ms, so there is nothing to show and the source is "default".
+    // As in Kafka, the hours are not a value of log.retention.ms, so there are no synonyms and the
+    // source is the default.
     assert_eq!(sources("retention.ms"), []);
     assert_eq!(find("retention.ms").source, Source::Default);
     assert_eq!(find("cleanup.policy").source, Source::DynamicDefault);
@@ -435,7 +436,7 @@ fn described_topics_show_where_each_value_comes_from() {
     assert!(all.iter().all(|entry| entry.name != "internal.segment.bytes"));
 }
 
-/// As Kafka's `ConfigCommandIntegrationTest` expects them.
+/// The expected values are those of Kafka's `ConfigCommandIntegrationTest`.
 #[test]
 fn keys_of_listeners_and_plug_ins_are_listed_without_what_may_be_secret() {
     for (key, shown) in [
@@ -488,8 +489,7 @@ fn only_what_kafka_can_change_while_it_runs_can_be_changed() {
     let error = per_ip("10.0.0.1").unwrap_err();
     assert_eq!(
         error,
-        "Invalid value for configuration max.connections.per.ip.overrides: `10.0.0.1` is no pair of an IP address and \
-         a count, such as 10.0.0.1:100; a host name may replace the address"
+        "Invalid value for configuration max.connections.per.ip.overrides: `10.0.0.1` is not an address:count or host:count pair, such as 10.0.0.1:100"
     );
     assert!(verdict(BrokerScope::All, &[("message.max.bytes", "-1")]).is_err());
 }
@@ -502,19 +502,22 @@ fn what_belongs_to_listeners_is_refused_and_not_ignored() {
     let after = |pairs: &[(&str, &str)]| {
         left_by_kafka.clone().into_iter().chain(overrides(pairs)).collect::<Overrides>()
     };
-    assert_eq!(verdict(&after(&[("max.connections", "7")])), Ok(()), "it may stay");
-    assert_eq!(verdict(&Overrides::new()), Ok(()), "it may go");
+    assert_eq!(
+        verdict(&after(&[("max.connections", "7")])),
+        Ok(()),
+        "an existing value may be kept"
+    );
+    assert_eq!(verdict(&Overrides::new()), Ok(()), "an existing value may be removed");
     let moved = after(&[("listeners", "PLAINTEXT://:2"), ("ssl.keystore.location", "/k")]);
     assert_eq!(
         verdict(&moved).unwrap_err(),
-        "These configs are not changed while the broker runs, set them where it is started: \
-         [listeners, ssl.keystore.location]"
+        "These configs cannot be updated dynamically; set them in the static configuration and restart: [listeners, ssl.keystore.location]"
     );
 }
 
 #[test]
 fn changes_are_checked_against_what_is_in_force_as_kafka_does() {
-    // Kafka 4.4's texts.
+    // The messages are those of Kafka 4.4.
     let statics = StaticValues::default();
     let (present, none) = (overrides(&[("log.cleaner.threads", "4")]), Overrides::new());
     let current = Layers { broker: &present, cluster: &none, statics: &statics };

@@ -8,7 +8,7 @@ use crate::config::{MalformedEscape, Property, parse_properties};
 
 type Read = (&'static str, &'static [(&'static str, &'static str)]);
 
-/// Text, and what `Properties.load` of OpenJDK makes of it. Printed by Java itself.
+/// Input and the result of OpenJDK's `Properties.load`, recorded from Java itself.
 const JAVA: &[Read] = &[
     ("a=1", &[("a", "1")]),
     ("a = 1", &[("a", "1")]),
@@ -88,7 +88,7 @@ fn bytes_that_are_not_utf_8_are_latin_1_as_for_java() {
     assert_eq!(parse_properties("rack=caf\u{e9}".as_bytes()).unwrap(), entries);
 }
 
-/// Escapes everything that has a meaning, as `Properties.store` does.
+/// Escapes every special character, as `Properties.store` does.
 fn escaped(text: &str) -> String {
     let mut units = [0; 2];
     text.chars()

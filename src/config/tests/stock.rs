@@ -1,5 +1,6 @@
-//! The files that come with Apache Kafka are accepted as they are. Those here have their settings, each compared with the original,
-//! and not their comments; `highwater config check --config FILE` takes an original.
+//! The properties files that ship with Apache Kafka are accepted unchanged. The copies here have
+//! the same settings without the comments; `highwater config check --config FILE` checks an
+//! original.
 
 use super::from_file;
 use crate::config::Note;
@@ -51,7 +52,7 @@ fn the_combined_node_of_kafka_3_is_accepted() {
     assert_eq!(loaded.all_warnings(), [""; 0]);
 }
 
-/// What only ZooKeeper brokers had is unknown here and named, as in Kafka 4.
+/// ZooKeeper-only settings are reported as unknown, as in Kafka 4.
 #[test]
 fn a_file_from_before_kraft_starts_and_names_what_is_gone() {
     let loaded = from_file(include_str!("stock/server-3.x-zookeeper.properties")).unwrap();
@@ -62,8 +63,8 @@ fn a_file_from_before_kraft_starts_and_names_what_is_gone() {
     assert_eq!(
         warnings,
         [
-            "server.properties line 21: there is no setting zookeeper.connect",
-            "server.properties line 22: there is no setting zookeeper.connection.timeout.ms",
+            "server.properties line 21: unknown setting zookeeper.connect",
+            "server.properties line 22: unknown setting zookeeper.connection.timeout.ms",
         ]
     );
 }
@@ -73,7 +74,6 @@ fn a_node_that_is_a_controller_only_is_refused_with_the_reason() {
     let error = from_file(include_str!("stock/controller.properties")).unwrap_err().to_string();
     assert_eq!(
         error,
-        "server.properties line 2: process.roles: a node that is a controller only has nothing to do here: metadata lives \
-         in the broker"
+        "server.properties line 2: process.roles: controller-only nodes are not supported: the broker manages the metadata itself"
     );
 }

@@ -1,4 +1,4 @@
-//! A setting acts, is refused, or is warned about by name.
+//! Every setting is supported, rejected, or named in a warning.
 
 use std::net::IpAddr;
 
@@ -66,7 +66,7 @@ fn a_single_node_starts_quietly() {
     }
 }
 
-/// An accepted configuration that sets `row` to another value than its default.
+/// Returns a valid configuration that sets `row` to a non-default value.
 fn with_other_value(row: &Setting) -> String {
     let mut candidates = vec!["7".to_owned(), "true".to_owned(), "false".to_owned()];
     if let Valid::OneOf(texts) | Valid::OneOfIgnoringCase(texts) = row.valid {

@@ -1,0 +1,120 @@
+//! The errors, notes and warnings that loading a configuration can produce.
+
+use std::fmt;
+
+use super::layers::Origin;
+
+/// A remark about a configured setting that may not have the expected effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// The key is not a known setting.
+    Unknown {
+        /// The unknown key.
+        key: String,
+        /// Where it was set.
+        origin: Origin,
+        /// A known setting with a similar name.
+        similar: Option<&'static str>,
+    },
+    /// The key appears more than once in the file; the last value is used.
+    Twice {
+        /// The repeated key.
+        key: String,
+        /// The line whose value is used.
+        origin: Origin,
+    },
+    /// These settings are valid, but their features are not supported yet.
+    Later(Vec<String>),
+    /// These settings are ignored, because they do not apply to Highwater.
+    NotHere(Vec<String>),
+}
+
+impl Note {
+    /// Returns true if the note probably indicates a mistake.
+    pub fn is_warning(&self) -> bool {
+        match self {
+            Self::Unknown { .. } | Self::Twice { .. } => true,
+            Self::Later(_) | Self::NotHere(_) => false,
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unknown { key, origin, similar: Some(similar) } => {
+                let key = key.escape_debug();
+                write!(f, "{origin}: unknown setting {key}; did you mean {similar}?")
+            }
+            Self::Unknown { key, origin, similar: None } => {
+                write!(f, "{origin}: unknown setting {}", key.escape_debug())
+            }
+            Self::Twice { key, origin } => {
+                write!(
+                    f,
+                    "{origin}: {} is set more than once; using this value",
+                    key.escape_debug()
+                )
+            }
+            Self::Later(keys) => {
+                write!(f, "settings not supported yet: {}", keys.join(", "))
+            }
+            Self::NotHere(keys) => {
+                write!(f, "ignoring settings that do not apply to Highwater: {}", keys.join(", "))
+            }
+        }
+    }
+}
+
+/// One problem of an invalid configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// Where the value was set; `None` for a default.
+    pub origin: Option<Origin>,
+    /// The setting's key.
+    pub key: String,
+    /// Why the value is invalid.
+    pub reason: String,
+    /// The accepted values; empty if `reason` already describes them.
+    pub accepted: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(origin) = &self.origin {
+            write!(f, "{origin}: ")?;
+        }
+        write!(f, "{}: {}", self.key.escape_debug(), self.reason)?;
+        if self.accepted.is_empty() {
+            return Ok(());
+        }
+        write!(f, " (accepted: {})", self.accepted)
+    }
+}
+
+/// The errors, notes and warnings collected while loading a configuration.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) problems: Vec<Problem>,
+    pub(super) notes: Vec<Note>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn refuse(&mut self, origin: Origin, key: &str, reason: String) {
+        let (origin, key) = (Some(origin), key.to_owned());
+        self.problems.push(Problem { origin, key, reason, accepted: String::new() });
+    }
+
+    /// `text` continues a sentence that begins with the key.
+    pub(super) fn warn(&mut self, origin: &Origin, key: &str, text: &str) {
+        self.warnings.push(format!("{origin}: {} {text}", key.escape_debug()));
+    }
+}
+
+/// A value that parses but is invalid in context, for example together with other settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Conflict {
+    pub(super) key: &'static str,
+    pub(super) reason: String,
+}
