@@ -3,12 +3,12 @@
 //! ```text
 //! 0                    version
 //! 2                    number of entries
-//! topic 0 42           one entry a line
+//! topic 0 42           one entry per line
 //! topic 1 7
 //! ```
 //!
-//! Every line ends with `\n`. An empty file holds no entries. Whoever finds anything else must not guess: Kafka takes the
-//! whole log directory offline.
+//! Every line ends with `\n`. An empty file has no entries. Anything else is an error, for which
+//! Kafka takes the whole log directory offline.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,37 +21,27 @@ const VERSION: &str = "0";
 /// Offsets by partition, as `recovery-point-offset-checkpoint` and its siblings hold them.
 pub type OffsetCheckpoint = BTreeMap<TopicPartition, Offset>;
 
-/// The bytes are no checkpoint.
+/// A malformed checkpoint file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
-    /// Not UTF-8.
-    #[error("it is not text")]
+    #[error("it is not valid UTF-8")]
     NotText,
-    /// The first line is not the version.
-    #[error("line 1: version `0` is expected, found `{0}`")]
+    #[error("line 1: expected version `0`, found `{0}`")]
     Version(String),
-    /// The second line is no count.
-    #[error("line 2: the number of entries is expected, found `{0}`")]
+    #[error("line 2: expected the number of entries, found `{0}`")]
     Count(String),
-    /// There are more or fewer entries than the second line says.
-    #[error("{found} entries where line 2 says {expected}")]
-    WrongCount {
-        /// From line 2.
-        expected: usize,
-        /// Lines that follow.
-        found: usize,
-    },
-    /// An entry cannot be read.
+    /// The number of entries differs from the count in line 2.
+    #[error("found {found} entries, but line 2 declares {expected}")]
+    WrongCount { expected: usize, found: usize },
     #[error("line {line}: malformed entry `{text}`")]
     Entry {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// The line.
         text: String,
     },
 }
 
-/// Reads a checkpoint whose entries `parse` reads line by line.
+/// Decodes a checkpoint, calling `parse` for each entry line.
 pub fn decode<T>(
     bytes: &[u8],
     parse: impl Fn(&str) -> Option<T>,
@@ -79,7 +69,7 @@ pub fn decode<T>(
     }
 }
 
-/// Writes a checkpoint of `lines`, none of which holds a line break.
+/// Encodes a checkpoint. No entry may contain a line break.
 pub fn encode(lines: impl ExactSizeIterator<Item = String>) -> Vec<u8> {
     let mut text = format!("{VERSION}\n{}\n", lines.len());
     for line in lines {
@@ -90,12 +80,10 @@ pub fn encode(lines: impl ExactSizeIterator<Item = String>) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Reads offsets by partition.
 pub fn decode_offsets(bytes: &[u8]) -> Result<OffsetCheckpoint, CheckpointError> {
     Ok(decode(bytes, parse_offset)?.into_iter().collect())
 }
 
-/// Writes offsets by partition.
 pub fn encode_offsets(offsets: &OffsetCheckpoint) -> Vec<u8> {
     encode(offsets.iter().map(|(key, offset)| {
         let mut line = String::with_capacity(key.topic.as_str().len() + 24);
@@ -122,7 +110,8 @@ fn number<N: FromStr>(text: &str) -> Option<N> {
 mod tests {
     use super::*;
 
-    /// `cleaner-offset-checkpoint` of a stopped Kafka 4.4.0, its entries in the order of a sorted map.
+    /// `cleaner-offset-checkpoint` of a stopped Kafka 4.4.0, its entries in the order of a sorted
+    /// map.
     const KAFKA: &str =
         "0\n4\ncompact-delete 0 32\ncompacted 0 32\ncompacted-gone 0 32\ncompacted-txn 0 29\n";
 

@@ -1,20 +1,19 @@
-//! `.kafka_cleanshutdown`, the last file that a clean stop writes (Kafka's `CleanShutdownFileHandler`).
+//! `.kafka_cleanshutdown`, the marker that a clean shutdown writes last (Kafka's
+//! `CleanShutdownFileHandler`).
 //!
-//! One JSON object, `{"version":0,"brokerEpoch":492}`. Its presence alone says that nothing has to be scanned; the epoch
-//! tells the controller that the registration in the metadata log is the one that stopped.
+//! It is one JSON object, `{"version":0,"brokerEpoch":492}`. Its presence means that no log needs
+//! recovery. The epoch identifies the broker registration that shut down.
 
-/// Content of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
-    /// Epoch of the registration that stopped; `None` where an older or foreign writer left it out.
+    /// The broker epoch at shutdown; `None` if an older or foreign writer omitted it.
     pub broker_epoch: Option<i64>,
 }
 
 impl CleanShutdown {
-    /// Name of the file in a log directory.
     pub const FILE_NAME: &'static str = ".kafka_cleanshutdown";
 
-    /// Reads the file. Never fails: an empty or unreadable one still means that the stop was clean, as in Kafka.
+    /// Parses the file. As in Kafka, an empty or malformed file still indicates a clean shutdown.
     pub fn decode(bytes: &[u8]) -> Self {
         let parsed: Option<serde_json::Value> = serde_json::from_slice(bytes).ok();
         let broker_epoch = parsed.and_then(|json| {
@@ -23,7 +22,7 @@ impl CleanShutdown {
         Self { broker_epoch }
     }
 
-    /// Writes the file. Kafka's −1 stands for an unknown epoch.
+    /// Encodes the file. An unknown epoch is written as -1, as in Kafka.
     pub fn encode(self) -> Vec<u8> {
         let epoch = self.broker_epoch.unwrap_or(-1);
         format!("{{\"version\":0,\"brokerEpoch\":{epoch}}}").into_bytes()

@@ -3,9 +3,9 @@
 //! | name | meaning |
 //! |---|---|
 //! | `topic-0` | a partition |
-//! | `topic-0.<32 hex>-delete` | a partition being deleted; the topic may be cut |
-//! | `topic-0.<32 hex>-future` | target of a move between directories |
-//! | `topic-0.<32 hex>-stray` | a partition that the metadata did not know; the topic may be cut |
+//! | `topic-0.<32 hex>-delete` | a partition being deleted; the topic name may be truncated |
+//! | `topic-0.<32 hex>-future` | a future log: the target of a move between directories |
+//! | `topic-0.<32 hex>-stray` | a partition unknown to the metadata; the topic name may be truncated |
 //!
 //! The partition is what follows the last `-`.
 
@@ -14,30 +14,29 @@ use crate::types::{PartitionIndex, TopicName, TopicPartition, Uuid};
 /// Directory of the metadata log.
 pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 
-/// Longest name of a directory on common file systems, in bytes.
+/// The maximum file name length on common file systems, in bytes.
 pub const NAME_LENGTH_MAX: usize = 255;
 
-/// What the name of a directory says.
+/// The kind of a subdirectory, derived from its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryName {
     /// `__cluster_metadata-0`.
     Metadata,
-    /// A partition that may be served.
+    /// A live partition.
     Partition(TopicPartition),
-    /// Waits to be removed.
+    /// A partition awaiting deletion.
     Delete,
-    /// Target of an unfinished move.
+    /// The future log of an unfinished move.
     Future(TopicPartition),
-    /// Set aside by Kafka.
+    /// A partition that was renamed because it is not in the metadata.
     Stray,
-    /// Kafka's cache of indexes of a remote tier.
+    /// Kafka's index cache for tiered storage.
     RemoteIndexCache,
-    /// Nothing that Kafka knows; Kafka would refuse to start.
+    /// An unrecognized name, with which Kafka would fail to start.
     Alien,
 }
 
 impl DirectoryName {
-    /// Reads a name.
     pub fn parse(name: &str) -> Self {
         match name {
             METADATA_DIRECTORY => return Self::Metadata,
@@ -45,7 +44,7 @@ impl DirectoryName {
             _ => {}
         }
         if let Some(stem) = name.strip_suffix("-future") {
-            // Never cut, so that it names the whole partition.
+            // The topic name of a future log is never truncated.
             let partition = stem.rsplit_once('.').map(|(partition, _)| partition);
             let partition =
                 partition.filter(|_| is_marked_partition(stem)).and_then(parse_partition);
@@ -59,7 +58,7 @@ impl DirectoryName {
         parse_partition(name).map_or(Self::Alien, Self::Partition)
     }
 
-    /// The partition that may be served, if it is one.
+    /// Returns the partition if this is a live partition's directory.
     pub fn partition(self) -> Option<TopicPartition> {
         match self {
             Self::Partition(partition) => Some(partition),
@@ -68,17 +67,18 @@ impl DirectoryName {
     }
 }
 
-/// Name that a partition's directory gets when it is to be deleted; `id` keeps it unlike every other.
+/// Returns the name for a partition directory that awaits deletion. `id` makes it unique.
 pub fn deleted_name(partition: &TopicPartition, id: Uuid) -> String {
     marked_name(partition, id, "delete")
 }
 
-/// Name of the directory that a partition is copied to. Not cut, as in Kafka: it may be longer than [`NAME_LENGTH_MAX`].
+/// Returns the directory name of a future log. As in Kafka it is not truncated, so it may exceed
+/// [`NAME_LENGTH_MAX`].
 pub fn future_name(partition: &TopicPartition, id: Uuid) -> String {
     format!("{partition}.{}-future", hex(id))
 }
 
-/// Name that the directory of a partition gets which the metadata does not know.
+/// Returns the name for the directory of a partition that is not in the metadata.
 pub fn stray_name(partition: &TopicPartition, id: Uuid) -> String {
     marked_name(partition, id, "stray")
 }
@@ -95,7 +95,7 @@ fn hex(id: Uuid) -> String {
     id.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// `topic-partition.id`, no white space anywhere.
+/// Matches `topic-partition.id` without white space.
 fn is_marked_partition(stem: &str) -> bool {
     let Some((partition, id)) = stem.rsplit_once('.') else {
         return false;
@@ -110,7 +110,7 @@ fn split_partition(name: &str) -> Option<(&str, i32)> {
     (!topic.is_empty()).then_some((topic, partition))
 }
 
-/// Only the spelling that Kafka itself writes: of `t-1` and `t-01`, the second is another directory.
+/// Accepts only the canonical spelling: `t-01` is not the directory of `t-1`.
 fn parse_partition(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = split_partition(name)?;
     let partition = TopicPartition {

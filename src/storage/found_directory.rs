@@ -1,20 +1,22 @@
-//! A log directory as it is found: who it belongs to and what lies in it, before anything in it is changed.
+//! Read-only inspection of a log directory before it is claimed.
 //!
-//! [`FoundDirectory::look`] takes the lock and reads. What refuses a directory can so be found out for all of them, and for
-//! the metadata in one of them, first; [`FoundDirectory::claim`] then begins a new life of it. Dropped without that, nothing
-//! is left behind: a lock file that was not there before goes again.
+//! [`FoundDirectory::inspect`] locks and reads the directory, so that startup can validate all
+//! directories and the metadata log before changing anything. [`FoundDirectory::claim`] then opens
+//! it for writing. Dropping an unclaimed directory leaves no trace: a lock file created for the
+//! inspection is removed.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::directory_name::DirectoryName;
-use super::log_directory::{LOCK_FILE, LogDirectory, OpenDirectoryError, read};
+use super::error::OpenDirectoryError;
+use super::log_directory::{Identity, LOCK_FILE, LogDirectory, Origin, read};
 use super::meta_properties::{MetaProperties, MetaPropertiesError};
 use super::{CleanShutdown, LastStop};
 use crate::env::{EntryKind, Env, FileLock, FileSystem, OpenMode};
 use crate::types::{BrokerId, DirectoryId, TopicPartition};
 
-/// A directory that was looked at, and locked if it is there.
+/// An inspected directory, locked if it exists.
 #[derive(Debug)]
 pub struct FoundDirectory {
     env: Env,
@@ -26,25 +28,22 @@ pub struct FoundDirectory {
     mark: Option<CleanShutdown>,
 }
 
-/// Who a directory belongs to once it is claimed.
-#[derive(Debug)]
-pub(super) struct Identity {
-    pub(super) cluster_id: String,
-    pub(super) directory_id: DirectoryId,
-    pub(super) origin: Origin,
-}
-
-/// Where an identity comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    /// `meta.properties` was there.
-    Found,
-    /// The directory was formatted just now.
-    Made,
+impl LogDirectory {
+    /// Inspects and claims a directory in one step; see [`FoundDirectory`].
+    pub fn open(
+        env: &Env,
+        path: &Path,
+        node_id: BrokerId,
+        cluster_id: Option<&str>,
+    ) -> Result<Self, OpenDirectoryError> {
+        let found = FoundDirectory::look(env, path, node_id)?;
+        found.check_cluster(cluster_id)?;
+        found.claim(cluster_id, None)
+    }
 }
 
 impl FoundDirectory {
-    /// Locks the directory, if there is one, and reads what it says about itself. Changes nothing.
+    /// Locks the directory if it exists, and reads its identity and contents. Changes nothing.
     pub fn look(env: &Env, path: &Path, node_id: BrokerId) -> Result<Self, OpenDirectoryError> {
         let files = env.files.as_ref();
         let mut found = Self {
@@ -67,7 +66,7 @@ impl FoundDirectory {
         Ok(found)
     }
 
-    /// Refuses a directory of another cluster; `None` if the caller knows of none.
+    /// Rejects a directory of another cluster. `None` accepts any cluster.
     pub fn check_cluster(&self, cluster_id: Option<&str>) -> Result<(), OpenDirectoryError> {
         match (&self.meta, cluster_id) {
             (Some(meta), Some(expected)) if expected != meta.cluster_id => {
@@ -81,7 +80,6 @@ impl FoundDirectory {
         }
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -96,7 +94,7 @@ impl FoundDirectory {
         self.meta.as_ref().and_then(|meta| meta.directory_id)
     }
 
-    /// How its last owner left it.
+    /// Returns how the previous run left the directory.
     pub fn last_stop(&self) -> LastStop {
         match (&self.meta, self.mark) {
             (None, _) => LastStop::Fresh,
@@ -105,7 +103,7 @@ impl FoundDirectory {
         }
     }
 
-    /// Partitions that have a directory here, in no order.
+    /// Returns the partitions that have a directory here, unordered.
     pub fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
         self.names.iter().filter_map(|(_, meaning)| match meaning {
             DirectoryName::Partition(partition) => Some(partition),
@@ -113,12 +111,13 @@ impl FoundDirectory {
         })
     }
 
-    /// Begins a new life of the directory: makes it if it is missing, formats it if it is empty (for the cluster
-    /// `cluster_id`, or a new one), takes the mark of a clean stop. `directory_id` is the id of a directory whose
-    /// `meta.properties` has lost it.
+    /// Opens the directory for writing: creates it if it is missing, formats it if it is empty
+    /// (with `cluster_id` or a random id), and removes the clean shutdown marker. `directory_id` is
+    /// used if `meta.properties` has none.
     ///
-    /// Formatting syncs `meta.properties` but not yet its name: [`LogDirectory::sync_names`] must follow before anything is
-    /// acknowledged. Formatting the metadata log syncs the same directory, so one sync serves both.
+    /// Formatting syncs `meta.properties` but not the directory. [`LogDirectory::sync_dir`] must
+    /// follow before anything is acknowledged. Formatting the metadata log syncs the same
+    /// directory, so one fsync covers both.
     pub fn claim(
         mut self,
         cluster_id: Option<&str>,
@@ -136,7 +135,7 @@ impl FoundDirectory {
         LogDirectory::claimed(&self.env, &self.path, lock, names, &identity)
     }
 
-    /// What `meta.properties` says, completed or made.
+    /// Returns the identity from `meta.properties`, completing or creating the file as needed.
     fn own(
         &self,
         cluster_id: Option<&str>,
@@ -167,7 +166,8 @@ impl FoundDirectory {
         Ok(Identity { cluster_id, directory_id, origin })
     }
 
-    /// Reads `meta.properties`, which must be of this node; `None` for a directory that may be formatted.
+    /// Reads `meta.properties`, which must belong to this node. Returns `None` if the directory may
+    /// be formatted.
     fn read_identity(&self) -> Result<Option<MetaProperties>, OpenDirectoryError> {
         let path = self.path.join(MetaProperties::FILE_NAME);
         let Some(bytes) = read(self.env.files.as_ref(), &path)? else {
@@ -185,7 +185,7 @@ impl FoundDirectory {
         Ok(Some(meta))
     }
 
-    /// Formatting a directory full of data would disown the data.
+    /// Formatting a directory that contains data would orphan the data.
     fn refuse_orphans(&self) -> Result<(), OpenDirectoryError> {
         let data = self.names.iter().find(|(_, meaning)| {
             matches!(meaning, DirectoryName::Partition(_) | DirectoryName::Metadata)
@@ -199,7 +199,7 @@ impl FoundDirectory {
         }
     }
 
-    /// Content synced and renamed into place; the directory itself is left to the caller.
+    /// Writes, syncs and renames the file. The caller syncs the directory.
     fn write(&self, meta: &MetaProperties) -> Result<(), OpenDirectoryError> {
         let files = self.env.files.as_ref();
         let path = self.path.join(MetaProperties::FILE_NAME);
@@ -231,11 +231,12 @@ fn refusal(path: PathBuf, error: &MetaPropertiesError) -> OpenDirectoryError {
     }
 }
 
-/// The lock of a directory. Dropped before [`LockedFile::keep`], it leaves no file that was not there before.
+/// The lock of a directory. Unless [`LockedFile::keep`] is called, dropping it removes a lock file
+/// that it created.
 #[derive(Debug)]
 struct LockedFile {
     env: Env,
-    /// `Some` if the file was made for this lock.
+    /// The path of the lock file, if it was created for this lock.
     made: Option<PathBuf>,
     lock: Option<Box<dyn FileLock>>,
 }
@@ -255,23 +256,23 @@ impl LockedFile {
 
     fn keep(mut self) -> Box<dyn FileLock> {
         self.made = None;
-        self.lock.take().expect("it is taken once, here")
+        self.lock.take().expect("the lock is only taken here")
     }
 }
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
         if let Some(path) = self.made.take()
-            // Before the lock is let go: whoever comes next makes a file of its own.
+            // Remove the file before releasing the lock, so that the next process creates its own.
             && let Err(error) = self.env.files.remove_file(&path)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(file = %path.display(), %error, "a lock file stays behind");
+            tracing::warn!(file = %path.display(), %error, "failed to remove the lock file; it is unlocked and harmless");
         }
     }
 }
 
-/// Creates the directory and makes its own name durable if it was not there.
+/// Creates the directory and its missing ancestors, and syncs their parents.
 fn create_durably(files: &dyn FileSystem, path: &Path) -> Result<(), OpenDirectoryError> {
     let failed = |source| OpenDirectoryError::Io { path: path.to_owned(), source };
     if files.stat(path).map_err(failed)?.is_some() {
@@ -291,7 +292,7 @@ fn create_durably(files: &dyn FileSystem, path: &Path) -> Result<(), OpenDirecto
     Ok(())
 }
 
-/// The directory that holds a name; the working directory for a bare one.
+/// Returns the parent directory, which is the working directory for a bare name.
 fn parent_of(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -309,7 +310,7 @@ fn list_directories(
         .map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })?;
     let parsed = entries.into_iter().filter_map(|entry| {
         let meaning = DirectoryName::parse(&entry.name);
-        // A link whose target is gone still stands for its partition, which is then offline.
+        // A dangling symlink still represents its partition, which is then offline.
         let is_dangling_link = || {
             matches!(meaning, DirectoryName::Partition(_) | DirectoryName::Delete)
                 && !matches!(files.stat(&path.join(&entry.name)), Ok(Some(_)))

@@ -1,7 +1,9 @@
-//! One log directory: its lock, its identity, its checkpoints, the mark of a clean stop and the directories in it.
+//! An open log directory: its lock, identity, checkpoints, clean shutdown marker and
+//! subdirectories.
 //!
-//! The lock is held from [`LogDirectory::open`] until the value is dropped. All methods block on the disk. Checkpoints are
-//! replaced atomically and may be written from any thread, but by one writer per kind.
+//! The lock is held from [`LogDirectory::open`] until the value is dropped. All methods block on
+//! disk I/O. Checkpoints are replaced atomically and may be written from any thread, with one
+//! writer per kind.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,28 +11,27 @@ use std::path::{Path, PathBuf};
 use super::checkpoint_file::{self, OffsetCheckpoint};
 use super::clean_shutdown::CleanShutdown;
 use super::directory_name::DirectoryName;
-use super::found_directory::{FoundDirectory, Identity, Origin};
-use crate::env::{Env, FileLock, FileSystem, LockError, is_out_of_descriptors, write_atomically};
-use crate::types::{BrokerId, DirectoryId, TopicPartition};
+use super::error::OpenDirectoryError;
+use crate::env::{Env, FileLock, FileSystem, write_atomically};
+use crate::types::{DirectoryId, TopicPartition};
 
-/// Held while a directory is open, and removed by a clean stop.
+/// Locked while a directory is open, and removed by a clean shutdown.
 pub(crate) const LOCK_FILE: &str = ".lock";
 
-/// The checkpoints that cover all partitions of a directory.
+/// The offset checkpoint files, each of which covers all partitions of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
-    /// First offset not known to be synced.
+    /// The first offset not known to be synced.
     RecoveryPoint,
-    /// First offset there is, where it lies above the first segment's base.
+    /// The log start offset, if it is above the base offset of the first segment.
     LogStart,
-    /// High watermarks.
+    /// The high watermark.
     HighWatermark,
-    /// First offsets that the cleaner has not cleaned, of compacted partitions.
+    /// The first dirty offset of a compacted partition.
     Cleaner,
 }
 
 impl Checkpoint {
-    /// Name of the file in a log directory.
     pub const fn file_name(self) -> &'static str {
         match self {
             Self::RecoveryPoint => "recovery-point-offset-checkpoint",
@@ -41,113 +42,31 @@ impl Checkpoint {
     }
 }
 
-/// How the last owner of the directory left it.
+/// How the previous run left the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastStop {
-    /// There was none: the directory was formatted just now.
+    /// There was no previous run; the directory was just formatted.
     Fresh,
-    /// Everything was synced and closed.
+    /// A clean shutdown synced and closed everything.
     Clean(CleanShutdown),
-    /// What lies above the recovery points must be scanned.
+    /// The logs must be recovered from their recovery points.
     Unclean,
 }
 
-fn lock_failure(error: &LockError) -> &'static str {
-    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
-    match error {
-        LockError::Held { .. } => "is in use",
-        LockError::Io { source, .. } => match source.kind() {
-            PermissionDenied => "is not writable by this user",
-            ReadOnlyFilesystem => "is on a read-only file system",
-            _ => "cannot be locked",
-        },
-    }
+/// The identity of a claimed directory.
+#[derive(Debug)]
+pub(super) struct Identity {
+    pub(super) cluster_id: String,
+    pub(super) directory_id: DirectoryId,
+    pub(super) origin: Origin,
 }
 
-/// Why a directory cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenDirectoryError {
-    /// Another process has it, or the lock file cannot be made.
-    #[error("the log directory {} {}: {source}", .directory.display(), lock_failure(.source))]
-    Lock {
-        /// The directory.
-        directory: PathBuf,
-        /// Who holds it, or why not.
-        source: LockError,
-    },
-    /// The disk failed, or permissions are missing.
-    #[error("{} cannot be read or written: {source}", .path.display())]
-    Io {
-        /// File or directory.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// A file that must be valid is not.
-    #[error("{} is damaged: {reason}. Restore it from a backup, or move it away if this node's data may be recovered without it", .path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// In words.
-        reason: String,
-    },
-    /// Something that this release does not serve, in good order.
-    #[error("{}: {reason}", .path.display())]
-    CannotServe {
-        /// The file.
-        path: PathBuf,
-        /// What it is, and the way out.
-        reason: String,
-    },
-    /// The directory belongs to another node.
-    #[error("{} says node.id={found}, but this node is configured as {configured}: set node.id={found}, or choose another log directory", .path.display())]
-    OtherNode {
-        /// `meta.properties`.
-        path: PathBuf,
-        /// In the file.
-        found: BrokerId,
-        /// In the settings.
-        configured: BrokerId,
-    },
-    /// The directory belongs to another cluster.
-    #[error("{} says cluster.id={found}, but this node belongs to cluster {expected}: all log directories of a node must come from one cluster", .path.display())]
-    OtherCluster {
-        /// `meta.properties`.
-        path: PathBuf,
-        /// In the file.
-        found: String,
-        /// Asked for.
-        expected: String,
-    },
-    /// Two entries of `log.dirs` are one directory, or copies of one.
-    #[error("{} and {} have the same directory.id or are the same directory: name each log directory once in log.dirs; of a copy, remove meta.properties and what it holds", .first.display(), .second.display())]
-    Twice {
-        /// As configured.
-        first: PathBuf,
-        /// As configured.
-        second: PathBuf,
-    },
-    /// There are partitions but nothing says whose.
-    #[error("{} holds partitions such as {partition} but no meta.properties: restore that file, or choose an empty directory", .directory.display())]
-    NotFormatted {
-        /// The directory.
-        directory: PathBuf,
-        /// One of them.
-        partition: String,
-    },
-}
-
-impl OpenDirectoryError {
-    /// True if the process had no descriptor left. That ends the start: the directory is sound, and
-    /// would otherwise stay offline until the next one.
-    pub(crate) fn is_out_of_descriptors(&self) -> bool {
-        match self {
-            Self::Io { source, .. } | Self::Lock { source: LockError::Io { source, .. }, .. } => {
-                is_out_of_descriptors(source)
-            }
-            _ => false,
-        }
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// `meta.properties` already existed.
+    Found,
+    /// The directory was just formatted.
+    Made,
 }
 
 /// A log directory that this process owns.
@@ -165,20 +84,8 @@ pub struct LogDirectory {
 }
 
 impl LogDirectory {
-    /// Looks at a directory and claims it at once; see [`FoundDirectory`].
-    pub fn open(
-        env: &Env,
-        path: &Path,
-        node_id: BrokerId,
-        cluster_id: Option<&str>,
-    ) -> Result<Self, OpenDirectoryError> {
-        let found = FoundDirectory::look(env, path, node_id)?;
-        found.check_cluster(cluster_id)?;
-        found.claim(cluster_id, None)
-    }
-
-    /// A directory that was just claimed: takes the mark of a clean stop, so that whoever opens it next finds an unclean one
-    /// until [`LogDirectory::close_cleanly`].
+    /// Opens a directory that was just claimed. Removes the clean shutdown marker, so that the
+    /// shutdown counts as unclean until [`LogDirectory::close_cleanly`].
     pub(super) fn claimed(
         env: &Env,
         path: &Path,
@@ -217,7 +124,6 @@ impl LogDirectory {
         })
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -232,27 +138,27 @@ impl LogDirectory {
         self.directory_id
     }
 
-    /// How the last owner left it.
+    /// Returns how the previous run left the directory.
     pub fn last_stop(&self) -> LastStop {
         self.last_stop
     }
 
-    /// Partitions that had a directory here at the start, in no order.
+    /// Returns the partitions that had a directory here at startup, unordered.
     pub fn partitions(&self) -> &[TopicPartition] {
         &self.partitions
     }
 
-    /// Copies of partitions that were on their way here, and the names of their directories.
+    /// Returns the future logs of interrupted moves to this directory, with their directory names.
     pub fn futures(&self) -> &[(TopicPartition, String)] {
         &self.futures
     }
 
-    /// Names of directories whose deletion was not finished when it was opened.
+    /// Returns the names of directories that were still awaiting deletion at startup.
     pub fn being_deleted(&self) -> &[String] {
         &self.being_deleted
     }
 
-    /// Reads a checkpoint; a missing or empty file holds nothing.
+    /// Reads a checkpoint. A missing or empty file has no entries.
     pub fn read_checkpoint(
         &self,
         kind: Checkpoint,
@@ -263,14 +169,13 @@ impl LogDirectory {
             .map_err(|e| OpenDirectoryError::Damaged { path, reason: e.to_string() })
     }
 
-    /// Is the file of a checkpoint there?
     pub fn has_checkpoint(&self, kind: Checkpoint) -> Result<bool, OpenDirectoryError> {
         let path = self.path.join(kind.file_name());
         let stat = self.env.files.stat(&path);
         stat.map(|stat| stat.is_some()).map_err(|source| OpenDirectoryError::Io { path, source })
     }
 
-    /// Takes away a checkpoint that is damaged.
+    /// Deletes a corrupt checkpoint.
     pub fn remove_checkpoint(&self, kind: Checkpoint) -> io::Result<()> {
         self.env.files.remove_file(&self.path.join(kind.file_name()))
     }
@@ -281,13 +186,14 @@ impl LogDirectory {
         write_atomically(self.env.files.as_ref(), &self.path.join(kind.file_name()), &bytes)
     }
 
-    /// Makes creations, renames and removals in it durable.
+    /// Fsyncs the directory, making creations, renames and deletions durable.
     pub fn sync_names(&self) -> io::Result<()> {
         self.env.files.sync_dir(&self.path)
     }
 
-    /// Marks a clean stop, once everything else is synced and closed, and removes the lock file. Not to be called after a
-    /// failed write or sync: dropping the value releases the lock without the mark.
+    /// Writes the clean shutdown marker and removes the lock file. Everything else must be synced
+    /// and closed. After a failed write or sync, drop the value instead, which releases the lock
+    /// without the marker.
     pub fn close_cleanly(self, mark: CleanShutdown) -> io::Result<()> {
         let files = self.env.files.as_ref();
         write_atomically(files, &self.path.join(CleanShutdown::FILE_NAME), &mark.encode())?;
@@ -295,7 +201,8 @@ impl LogDirectory {
     }
 }
 
-/// Reads and removes the mark, durably: were it still there after a crash, unsynced appends would pass for clean ones.
+/// Reads and durably removes the marker. If it survived a crash, unsynced appends would skip
+/// recovery.
 fn take_clean_shutdown(env: &Env, directory: &Path) -> Result<LastStop, OpenDirectoryError> {
     let files = env.files.as_ref();
     let path = directory.join(CleanShutdown::FILE_NAME);
@@ -311,7 +218,7 @@ fn warn_alien(directory: &Path, name: &str) {
     tracing::warn!(
         directory = %directory.display(),
         name,
-        "ignoring a directory that is no partition; kafka would refuse to start here"
+        "ignoring a directory that is not a partition; Kafka would fail to start with it"
     );
 }
 
@@ -323,5 +230,5 @@ pub(super) fn read(
 }
 
 #[cfg(test)]
-#[expect(clippy::disallowed_methods, reason = "a test plays the other owner of the files")]
+#[expect(clippy::disallowed_methods, reason = "tests modify the files directly")]
 mod tests;

@@ -1,6 +1,6 @@
 //! `highwater-partition-manifest`: which partitions have had a log in this log directory.
 //!
-//! A partition gets its directory on first use, so a missing directory alone does not tell a
+//! A partition gets its directory on first use, so a missing directory cannot distinguish a
 //! partition that was never written to from one whose data was removed. The manifest does. It is
 //! append-only text, one entry per line; the last entry for a partition wins:
 //!
@@ -26,7 +26,7 @@ use crate::types::{PartitionIndex, TopicId, TopicName, TopicPartition};
 const FILE_NAME: &str = "highwater-partition-manifest";
 const VERSION: &str = "1";
 
-/// Obsolete lines that never justify a rewrite.
+/// The file is not rewritten while it has at most this many obsolete lines.
 const OBSOLETE_LINES_MIN: usize = 100;
 
 /// The topic that each partition's log belongs to, or last belonged to.
@@ -53,7 +53,7 @@ struct State {
     ends_mid_line: bool,
     /// The file cannot be accessed; entries are kept in memory only.
     is_inaccessible: bool,
-    /// Opened by the first append; its name is durable by then.
+    /// Opened by the first append, which also syncs the directory.
     file: Option<Arc<dyn File>>,
 }
 
@@ -65,8 +65,9 @@ pub(crate) struct UnsyncedAppends {
 }
 
 impl Manifest {
-    /// As [`Manifest::load`], for the broker that owns the directory. An entry that is only in the
-    /// page cache would never be written again, so this syncs the file and reads it from the disk.
+    /// Like [`Manifest::load`], for the broker that owns the directory. An entry that exists only
+    /// in the page cache would never be written again, so this syncs the file and reads it from
+    /// disk.
     pub(crate) fn recover(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<Self> {
         match files.open(&Self::path_in(directory), OpenMode::ReadOnly) {
             Ok(file) => file.sync().and_then(|()| file.drop_cache())?,
@@ -96,22 +97,20 @@ impl Manifest {
         })
     }
 
-    /// Path of the manifest of a log directory.
     pub(crate) fn path_in(directory: &Path) -> PathBuf {
         directory.join(FILE_NAME)
     }
 
-    /// The topic that last had a log of this name here.
+    /// Returns the id of the topic that last had a log for this partition here.
     pub(crate) fn topic_of(&self, partition: &TopicPartition) -> Option<TopicId> {
         self.state.lock().entries.get(partition).copied()
     }
 
-    /// A copy of all entries.
     pub(crate) fn entries(&self) -> Entries {
         self.state.lock().entries.clone()
     }
 
-    /// Appends the entries that are not there yet, without syncing them. Blocks.
+    /// Appends the missing entries without syncing them. Blocks.
     pub(crate) fn record(&self, topic: TopicId, partitions: &[TopicPartition]) -> io::Result<()> {
         let mut state = self.state.lock();
         let is_new = |partition: &&TopicPartition| state.entries.get(*partition) != Some(&topic);
@@ -148,7 +147,7 @@ impl Manifest {
         Some(UnsyncedAppends { file: self.state.lock().file.clone()?, count })
     }
 
-    /// The caller has synced `appends.file`.
+    /// Records that the caller has synced `appends.file`.
     pub(crate) fn mark_synced(&self, appends: &UnsyncedAppends) {
         self.synced.fetch_max(appends.count, Ordering::AcqRel);
     }

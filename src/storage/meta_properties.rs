@@ -1,7 +1,8 @@
 //! `meta.properties`, the identity of a log directory (Kafka's `MetaProperties` v1).
 //!
-//! A Java properties file: `version=1`, `cluster.id`, `node.id`, `directory.id`, in any order, below a comment with the date.
-//! Reading follows `java.util.Properties.load`, writing `java.util.Properties.store`.
+//! It is a Java properties file with a date comment followed by `version=1`, `cluster.id`,
+//! `node.id` and `directory.id` in any order. Parsing follows `java.util.Properties.load`, and
+//! encoding follows `java.util.Properties.store`.
 
 use std::fmt::Write as _;
 
@@ -10,7 +11,7 @@ use crate::types::{BrokerId, DirectoryId, Timestamp};
 /// Identity of a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// `cluster.id`; 22 characters where Kafka made it, any text where an operator did.
+    /// `cluster.id`: 22 characters if Kafka generated it, any string if an operator chose it.
     pub cluster_id: String,
     /// `node.id`.
     pub node_id: BrokerId,
@@ -18,42 +19,33 @@ pub struct MetaProperties {
     pub directory_id: Option<DirectoryId>,
 }
 
-/// The file cannot be used; the text goes to the operator.
+/// Why `meta.properties` is invalid. The messages are shown to the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaPropertiesError {
-    /// Not UTF-8, or a broken `\u` escape.
-    #[error("it is no properties file")]
+    /// The file is not UTF-8 or has a malformed `\u` escape.
+    #[error("it is not a valid properties file")]
     NotProperties,
-    /// A key is not there.
     #[error("`{0}` is missing")]
     Missing(&'static str),
-    /// A value cannot be read.
     #[error("`{key}={value}` is malformed")]
-    Malformed {
-        /// The key.
-        key: &'static str,
-        /// Its value.
-        value: String,
-    },
-    /// Version 0: a broker of the ZooKeeper age.
+    Malformed { key: &'static str, value: String },
+    /// Version 0, written by a ZooKeeper-mode broker.
     #[error(
-        "version 0 is a directory of a broker that used ZooKeeper; migrate it to KRaft with Kafka 3.9 first"
+        "version 0 was written by a ZooKeeper-mode broker; migrate the cluster to KRaft with Kafka 3.9 first"
     )]
     ZooKeeper,
-    /// A version of the future.
-    #[error("version {0} is newer than this release understands")]
+    /// A version newer than 1.
+    #[error("version {0} is newer than this release supports")]
     Newer(i32),
 }
 
 impl MetaProperties {
-    /// Name of the file in a log directory.
     pub const FILE_NAME: &'static str = "meta.properties";
 
-    /// Reads the file.
     pub fn decode(bytes: &[u8]) -> Result<Self, MetaPropertiesError> {
         let text = str::from_utf8(bytes).map_err(|_| MetaPropertiesError::NotProperties)?;
         let properties = load(text).ok_or(MetaPropertiesError::NotProperties)?;
-        // As in a Java map, the last of several values of one key counts.
+        // As in Java, the last value of a repeated key wins.
         let find = |key: &'static str| {
             let found = properties.iter().rev().find(|(k, _)| k == key);
             found.map(|(_, value)| value.as_str()).ok_or(MetaPropertiesError::Missing(key))
@@ -80,7 +72,7 @@ impl MetaProperties {
         })
     }
 
-    /// Writes the file as Kafka does, with `now` in the comment.
+    /// Encodes the file as Kafka does, with `now` in the date comment.
     pub fn encode(&self, now: Timestamp) -> Vec<u8> {
         let mut text = format!("#\n#{}\n", java_date(now));
         let mut put = |key: &str, value: &str| {
@@ -99,12 +91,13 @@ impl MetaProperties {
     }
 }
 
-/// All key-value pairs in order; `None` for a malformed escape.
+/// Parses all key-value pairs in order. Returns `None` for a malformed escape.
 fn load(text: &str) -> Option<Vec<(String, String)>> {
     logical_lines(text).iter().map(|line| split_pair(line)).collect()
 }
 
-/// Comments and blank lines dropped, lines that end in an odd number of backslashes joined with the next one.
+/// Drops comments and blank lines, and joins lines that end in an odd number of backslashes with
+/// the next.
 fn logical_lines(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut pending = String::new();
@@ -127,7 +120,7 @@ fn logical_lines(text: &str) -> Vec<String> {
     lines
 }
 
-/// White space within a line, as `Properties.load` has it.
+/// The characters that `Properties.load` treats as white space within a line.
 const WHITE: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// Splits at the first `=`, `:` or white space that is not escaped.
@@ -145,7 +138,7 @@ fn split_pair(line: &str) -> Option<(String, String)> {
 }
 
 fn unescape(text: &str) -> Option<String> {
-    // Code units, because a character outside the basic plane is written as two escapes.
+    // Collect UTF-16 code units, because a supplementary character is written as two escapes.
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
@@ -153,7 +146,7 @@ fn unescape(text: &str) -> Option<String> {
             units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
             continue;
         }
-        // A backslash at the very end was a continuation of nothing.
+        // A trailing backslash continues nothing and is dropped.
         let Some(c) = chars.next() else { break };
         match c {
             't' => units.push(u16::from(b'\t')),
@@ -195,35 +188,11 @@ fn escape(value: &str, out: &mut String) {
     }
 }
 
-/// `java.util.Date.toString` in UTC, such as `Mon Nov 30 00:43:00 UTC 2026`.
+/// Formats like `java.util.Date.toString` in UTC: `Mon Nov 30 00:43:00 UTC 2026`.
 fn java_date(now: Timestamp) -> String {
-    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let seconds = now.get().div_euclid(1000);
-    let (days, second_of_day) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil_date(days);
-    let (hour, minute, second) =
-        (second_of_day / 3600, second_of_day / 60 % 60, second_of_day % 60);
-    // Both remainders are within their tables.
-    let weekday = DAYS[days.rem_euclid(7) as usize];
-    let month = MONTHS[month as usize - 1];
-    format!("{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} UTC {year}")
-}
-
-/// (year, month from 1, day from 1) of a day counted from 1970-01-01: Howard Hinnant's `civil_from_days`.
-fn civil_date(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = year_of_era + era * 400 + i64::from(month <= 2);
-    (year, month, day)
+    // The date is only a comment, so a clock beyond the year 9999 is not an error.
+    let date = jiff::Timestamp::from_second(now.get().div_euclid(1000)).unwrap_or_default();
+    date.strftime("%a %b %d %H:%M:%S UTC %Y").to_string()
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
-//! Bytes and names: the files of one log directory, apart from the logs in it.
+//! The files of a log directory, other than the logs themselves.
 //!
-//! A [`LogDirectory`] owns the lock of its directory, its identity (`meta.properties`), the text checkpoints and the mark of
-//! a clean stop. What the partition directories hold is the business of `log` and `metadata`.
+//! A [`LogDirectory`] owns the directory's lock, its identity (`meta.properties`), the offset
+//! checkpoints and the clean shutdown marker. The contents of partition directories belong to `log`
+//! and `metadata`.
 
 pub(crate) mod boot_mark;
 pub mod checkpoint_file;
 mod clean_shutdown;
 mod directory_name;
+mod error;
 mod found_directory;
 mod log_directory;
 pub(crate) mod manifest;
@@ -18,7 +20,8 @@ pub use clean_shutdown::CleanShutdown;
 pub use directory_name::{
     DirectoryName, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name, stray_name,
 };
+pub use error::OpenDirectoryError;
 pub use found_directory::FoundDirectory;
 pub(crate) use log_directory::LOCK_FILE;
-pub use log_directory::{Checkpoint, LastStop, LogDirectory, OpenDirectoryError};
+pub use log_directory::{Checkpoint, LastStop, LogDirectory};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};

@@ -1,8 +1,8 @@
-//! Keeps what recovery or `highwater repair` takes out of a log.
+//! Saves the bytes that recovery or `highwater repair` removes from a log.
 //!
-//! It goes into plain files beside the partition directories, where Kafka ignores names that it
-//! does not know: `highwater-cut.<partition>.<base of the segment>.<position of the first byte>`.
-//! Nothing reads or removes them; an operator may.
+//! They are stored in plain files next to the partition directories, where Kafka ignores unknown
+//! files: `highwater-cut.<partition>.<segment base offset>.<position of the first byte>`. The
+//! broker never reads or deletes them; an operator may.
 
 use std::io;
 use std::ops::Range;
@@ -14,8 +14,8 @@ use crate::env::{File, FileSystem, OpenMode};
 const PREFIX: &str = "highwater-cut.";
 const COPY_BYTES: u64 = 1 << 20;
 
-/// Copies `bytes` of the segment file at `path` and syncs the copy. Returns where it is; `None` if
-/// they are all zeros, which are not saved. Blocks.
+/// Copies `bytes` of the segment file at `path` and syncs the copy. Returns the path of the copy,
+/// or `None` if the bytes are all zeros, which are not saved. Blocks.
 pub(crate) fn save(
     files: &dyn FileSystem,
     path: &Path,
@@ -33,7 +33,7 @@ pub(crate) fn save(
     }
 }
 
-/// As [`save`] for a torn tail, which is truncated whether or not a copy can be made.
+/// Like [`save`], for a torn tail, which is truncated even if the copy fails.
 pub(crate) fn save_torn_tail(files: &dyn FileSystem, path: &Path, bytes: Range<u64>) {
     if let Err(error) = save(files, path, bytes) {
         let file = path.display();
@@ -41,8 +41,8 @@ pub(crate) fn save_torn_tail(files: &dyn FileSystem, path: &Path, bytes: Range<u
     }
 }
 
-/// Moves a whole file out of its partition directory, which the caller syncs. Returns where it is
-/// now; `None` if it held nothing and was removed. Blocks.
+/// Moves a whole file out of its partition directory, which the caller must sync. Returns the new
+/// path, or `None` if the file was empty and has been deleted. Blocks.
 pub(crate) fn move_away(files: &dyn FileSystem, path: &Path) -> io::Result<Option<PathBuf>> {
     let len = files.stat(path)?.map_or(0, |stat| stat.len_bytes);
     if len == 0 {
@@ -88,7 +88,7 @@ fn sync_parent(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| files.sync_dir(parent))
 }
 
-/// A name that no earlier copy has taken.
+/// Returns a path that no earlier copy uses.
 fn free_name(files: &dyn FileSystem, path: &Path, position: u64) -> io::Result<PathBuf> {
     let directory = path.parent().unwrap_or(path);
     let partition = directory.file_name().unwrap_or_default().to_string_lossy();
@@ -103,7 +103,7 @@ fn free_name(files: &dyn FileSystem, path: &Path, position: u64) -> io::Result<P
     Ok(target)
 }
 
-/// The topic is shortened to fit; the partition's number stays.
+/// Truncates the topic name to fit the file name limit, keeping the partition number.
 fn name(partition: &str, label: &str) -> String {
     let (topic, number) = partition.split_at(partition.rfind('-').unwrap_or(partition.len()));
     let suffix = format!("{number}.{label}");

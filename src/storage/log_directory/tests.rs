@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::types::{Offset, PartitionIndex, TopicName};
+use crate::types::{BrokerId, Offset, PartitionIndex, TopicName};
 
 const NODE: BrokerId = BrokerId::new(1);
 

@@ -1,0 +1,81 @@
+//! The errors of opening a log directory.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::env::{LockError, is_out_of_descriptors};
+use crate::types::BrokerId;
+
+/// Why a log directory cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenDirectoryError {
+    /// Another process holds the lock, or the lock file cannot be created.
+    #[error("the log directory {} {}: {source}", .directory.display(), lock_failure(.source))]
+    Lock { directory: PathBuf, source: LockError },
+    /// An I/O error, including missing permissions.
+    #[error("{} cannot be read or written: {source}", .path.display())]
+    Io { path: PathBuf, source: io::Error },
+    /// A required file is corrupt.
+    #[error("{} is damaged: {reason}. Restore it from a backup, or move it away if this node's data may be recovered without it", .path.display())]
+    Damaged { path: PathBuf, reason: String },
+    /// A valid file that this release does not support.
+    #[error("{}: {reason}", .path.display())]
+    CannotServe {
+        path: PathBuf,
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// The directory belongs to another node.
+    #[error("{} has node.id={found}, but this node is configured as {configured}: set node.id={found}, or choose another log directory", .path.display())]
+    OtherNode {
+        /// The path of `meta.properties`.
+        path: PathBuf,
+        found: BrokerId,
+        /// The configured `node.id`.
+        configured: BrokerId,
+    },
+    /// The directory belongs to another cluster.
+    #[error("{} has cluster.id={found}, but this node belongs to cluster {expected}: all log directories of a node must come from one cluster", .path.display())]
+    OtherCluster {
+        /// The path of `meta.properties`.
+        path: PathBuf,
+        found: String,
+        /// The cluster id of this node.
+        expected: String,
+    },
+    /// Two entries of `log.dirs` are the same directory, or copies of one.
+    #[error("{} and {} have the same directory.id or are the same directory: list each log directory once in log.dirs; if one is a copy, remove its meta.properties and its data", .first.display(), .second.display())]
+    Twice { first: PathBuf, second: PathBuf },
+    /// The directory contains partitions but no `meta.properties`.
+    #[error("{} holds partitions such as {partition} but no meta.properties: restore that file, or choose an empty directory", .directory.display())]
+    NotFormatted {
+        directory: PathBuf,
+        /// One of the partitions.
+        partition: String,
+    },
+}
+
+impl OpenDirectoryError {
+    /// True if the process ran out of file descriptors. This fails startup, because a healthy
+    /// directory would otherwise stay offline until the next restart.
+    pub(crate) fn is_out_of_descriptors(&self) -> bool {
+        match self {
+            Self::Io { source, .. } | Self::Lock { source: LockError::Io { source, .. }, .. } => {
+                is_out_of_descriptors(source)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn lock_failure(error: &LockError) -> &'static str {
+    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
+    match error {
+        LockError::Held { .. } => "is in use",
+        LockError::Io { source, .. } => match source.kind() {
+            PermissionDenied => "is not writable by this user",
+            ReadOnlyFilesystem => "is on a read-only file system",
+            _ => "cannot be locked",
+        },
+    }
+}
