@@ -1,53 +1,51 @@
-//! From one image to the next: [`ImageBuilder::apply`] is the one function that gives a metadata record its meaning, used
-//! by live changes and by replay alike.
+//! Applies metadata records to an image. Live changes and replay both go through
+//! [`ImageBuilder::apply`].
 //!
-//! A builder belongs to one thread. Topics that change are drafts beside the image until [`ImageBuilder::finish`] puts them
-//! into its maps, so a batch that creates a topic of many partitions copies nothing twice.
+//! A builder belongs to one thread. Changed topics are kept as drafts until
+//! [`ImageBuilder::finish`] moves them into the image's maps, so a batch that creates many
+//! partitions copies nothing twice.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::image::{ConfigResource, Image, PartitionState, Topic};
-use super::journal::ControlRecord;
 use super::records::{
-    BrokerRegistrationChange, ConfigRecord, FeatureLevel, MetadataRecord, OpaqueChange, OpaqueKey,
-    PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
+    BrokerRegistrationChange, ConfigRecord, ControlRecord, FeatureLevel, MetadataRecord,
+    OpaqueChange, OpaqueKey, PartitionChange, PartitionRecord, RegisterBroker, TopicRecord,
 };
 use super::spare_maps::SpareMaps;
 use crate::types::{
     BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
 };
 
-/// Removed topics that an image remembers; what a crash has left of older ones is set aside as a stray.
+/// The number of removed topics that an image remembers. Directories that a crash left of older
+/// ones are treated as strays.
 const REMOVED_TOPICS_MAX: usize = 4_096;
 
-/// A record that makes no sense in the state it meets.
+/// A record that is inconsistent with the image it is applied to.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// A topic name that no Kafka allows.
-    #[error("a record creates the topic '{0}', which is no legal name")]
+    #[error("a record creates the topic '{0}', which is not a legal name")]
     TopicName(String),
-    /// A name or id that is taken.
-    #[error("a record creates the topic {0}, which there is already")]
+    /// The topic name or id is already in use.
+    #[error("a record creates the topic {0}, which already exists")]
     TopicExists(String),
-    /// A topic that is not there.
     #[error("a record changes the topic {0}, which does not exist")]
     NoTopic(TopicId),
-    /// A partition that is not there, or whose predecessors are not.
+    /// The partition does not exist, or a lower partition index is missing.
     #[error("a record concerns partition {1} of topic {0}, which does not exist or leaves a gap")]
     NoPartition(TopicId, PartitionIndex),
-    /// A broker that is not registered.
     #[error("a record changes the registration of broker {0}, which is not registered")]
     NoBroker(BrokerId),
 }
 
-/// An image being changed.
+/// Builds the next image from the previous one.
 #[derive(Clone, Debug)]
 pub struct ImageBuilder {
     image: Image,
     /// Topics that changed; `None` for removed ones.
     drafts: HashMap<TopicId, Option<Draft>>,
-    /// Ids of the drafts by name, removed ones excepted.
+    /// The ids of the drafts by name, excluding removed topics.
     draft_names: HashMap<TopicName, TopicId>,
     spares: Spares,
 }
@@ -63,22 +61,22 @@ pub(super) struct Spares {
 #[derive(Clone, Debug)]
 struct Draft {
     name: TopicName,
-    /// A map and not a list, because a snapshot may name them in any order and a damaged one any number.
+    /// A map rather than a list, because a snapshot may list partitions in any order, and a corrupt
+    /// one may use any index.
     partitions: BTreeMap<i32, PartitionState>,
 }
 
 impl ImageBuilder {
-    /// Starts from `image`.
     pub fn new(image: Image) -> Self {
         Self::with_spares(image, Spares::default())
     }
 
-    /// Starts from `image` with the spares of the builder that made it.
+    /// Starts from `image`, reusing the spare maps of the builder that produced it.
     pub(super) fn with_spares(image: Image, spares: Spares) -> Self {
         Self { image, drafts: HashMap::new(), draft_names: HashMap::new(), spares }
     }
 
-    /// Gives `record` its meaning. After an error the builder is of no further use.
+    /// Applies `record`. The builder must not be used after an error.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         match record {
             MetadataRecord::RegisterBroker(record) => self.register(record),
@@ -100,7 +98,7 @@ impl ImageBuilder {
             MetadataRecord::BrokerRegistrationChange(record) => self.change_registration(record)?,
             MetadataRecord::ClearElr { topic } => self.clear_elr(topic),
             MetadataRecord::Opaque(record) => self.keep(record),
-            // Transactions are the business of whoever reads the log; see `Replay`.
+            // Metadata transactions are handled by `Replay`.
             MetadataRecord::NoOp
             | MetadataRecord::BeginTransaction { .. }
             | MetadataRecord::EndTransaction
@@ -109,19 +107,19 @@ impl ImageBuilder {
         Ok(())
     }
 
-    /// The changed image, which covers the log up to `end_offset`.
+    /// Returns the new image, which covers the log up to `end_offset`.
     pub fn finish(self, end_offset: Offset) -> Result<Image, ApplyError> {
         self.finish_with_spares(end_offset).map(|(image, _)| image)
     }
 
-    /// As [`ImageBuilder::finish`], with the spares for the next builder.
+    /// Like [`ImageBuilder::finish`], but also returns the spare maps for the next builder.
     pub(super) fn finish_with_spares(
         self,
         end_offset: Offset,
     ) -> Result<(Image, Spares), ApplyError> {
         let Self { mut image, drafts, mut spares, .. } = self;
         image.end_offset = end_offset;
-        // Removed names first: a topic created again under one of them must win.
+        // Remove old names first, so that a topic re-created under one of them is kept.
         for id in drafts.keys() {
             if let Some(old) = image.topics_by_id.get(id).cloned() {
                 image.partition_count -= old.partitions.len();
@@ -140,22 +138,22 @@ impl ImageBuilder {
         Ok((image, spares))
     }
 
-    /// The topics that were created, changed or removed so far.
+    /// Returns the topics created, changed or removed so far.
     pub(super) fn changed_topics(&self) -> Vec<TopicId> {
         self.drafts.keys().copied().collect()
     }
 
-    /// Id of the topic of that name, changes so far included.
+    /// Looks up a topic id, including pending changes.
     pub fn topic_id(&self, name: &TopicName) -> Option<TopicId> {
         if let Some(id) = self.draft_names.get(name) {
             return Some(*id);
         }
         let topic = self.image.topics.get(name)?;
-        // A draft that no name leads to is a removed topic.
+        // A draft that is not in `draft_names` is a removed topic.
         (!self.drafts.contains_key(&topic.id)).then_some(topic.id)
     }
 
-    /// Name of a topic, changes so far included.
+    /// Looks up a topic name, including pending changes.
     pub fn topic_name(&self, id: TopicId) -> Option<TopicName> {
         match self.drafts.get(&id) {
             Some(draft) => draft.as_ref().map(|draft| draft.name.clone()),
@@ -163,7 +161,7 @@ impl ImageBuilder {
         }
     }
 
-    /// Partitions of a topic, changes so far included.
+    /// Returns a topic's partition count, including pending changes.
     pub fn partition_count(&self, id: TopicId) -> Option<usize> {
         match self.drafts.get(&id) {
             Some(draft) => draft.as_ref().map(|draft| draft.partitions.len()),
@@ -171,7 +169,7 @@ impl ImageBuilder {
         }
     }
 
-    /// A partition, changes so far included.
+    /// Looks up a partition, including pending changes.
     pub fn partition(&self, id: TopicId, index: PartitionIndex) -> Option<&PartitionState> {
         match self.drafts.get(&id) {
             Some(draft) => draft.as_ref()?.partitions.get(&index.get()),
@@ -179,18 +177,18 @@ impl ImageBuilder {
         }
     }
 
-    /// Everything but topics, changes so far included.
+    /// Returns the image with all pending changes except those to topics.
     pub fn image_but_topics(&self) -> &Image {
         &self.image
     }
 
-    /// Gives a control record its meaning: what the log says about its own quorum.
+    /// Applies a control record, which describes the quorum.
     pub fn apply_control(&mut self, record: ControlRecord) {
         let quorum = Arc::make_mut(&mut self.image.quorum);
         match record {
             ControlRecord::KraftVersion(version) => quorum.kraft_version = version,
             ControlRecord::Voters(voters) => quorum.voters = voters,
-            // The log of a static quorum names its voters only here.
+            // The log of a static quorum lists its voters only here.
             ControlRecord::LeaderChange { voters, .. } => quorum.electors = voters,
             ControlRecord::SnapshotHeader { .. }
             | ControlRecord::SnapshotFooter
@@ -352,7 +350,7 @@ impl Draft {
 impl PartitionState {
     fn of(record: &PartitionRecord) -> Self {
         let mut directories = record.directories.clone();
-        // Records before version 1 name no directories; all zero is Kafka's `DirectoryId.MIGRATING`.
+        // Version 0 records have no directories. The zero id is Kafka's `DirectoryId.MIGRATING`.
         directories.resize(record.replicas.len(), DirectoryId::ZERO);
         Self {
             replicas: record.replicas.clone(),
@@ -369,7 +367,8 @@ impl PartitionState {
         }
     }
 
-    /// Kafka's `PartitionRegistration.merge`: any leader begins an epoch, any change raises the partition epoch.
+    /// Kafka's `PartitionRegistration.merge`: setting a leader bumps the leader epoch, and any
+    /// change bumps the partition epoch.
     fn merge(&mut self, change: &PartitionChange) {
         let replace = |field: &mut Vec<BrokerId>, new: &Option<Vec<BrokerId>>| {
             if let Some(new) = new {
@@ -403,13 +402,13 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 impl ConfigResource {
-    /// From a record's type and name.
+    /// Converts the resource type and name of a config record.
     pub fn of(resource_type: i8, name: &str) -> Self {
         let other = || Self::Other { resource_type, name: name.to_owned() };
         match resource_type {
             TOPIC => TopicName::new(name).map_or_else(|_| other(), Self::Topic),
             BROKER if name.is_empty() => Self::ClusterDefault,
-            // Only the spelling that is written again the same way.
+            // Accept only the canonical spelling, so that the name round-trips.
             BROKER => match name.parse::<i32>() {
                 Ok(id) if id.to_string() == name => Self::Broker(BrokerId::new(id)),
                 _ => other(),
@@ -420,7 +419,7 @@ impl ConfigResource {
         }
     }
 
-    /// A record's type and name.
+    /// Returns the resource type and name for a config record.
     pub fn to_type_and_name(&self) -> (i8, String) {
         match self {
             Self::Topic(name) => (TOPIC, name.to_string()),
@@ -438,7 +437,8 @@ fn removes_credential(record: &MetadataRecord) -> bool {
     change.removes && matches!(change.key, Some(OpaqueKey::Scram(..)))
 }
 
-/// Replays a log: records between the begin and the end of a metadata transaction take effect together, or not at all.
+/// Replays a metadata log. The records of a metadata transaction are applied together or not at
+/// all.
 #[derive(Debug)]
 pub struct Replay {
     builder: ImageBuilder,
@@ -447,12 +447,11 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Starts from `image`.
     pub fn new(image: Image) -> Self {
         Self { builder: ImageBuilder::new(image), open: None, removed_credential: false }
     }
 
-    /// The next record of the log.
+    /// Replays the next data record.
     pub fn record(&mut self, record: MetadataRecord) -> Result<(), ApplyError> {
         self.removed_credential |= removes_credential(&record);
         match record {
@@ -471,22 +470,23 @@ impl Replay {
         Ok(())
     }
 
-    /// The next control record; never part of a transaction.
+    /// Replays the next control record, which is never part of a transaction.
     pub fn control(&mut self, record: ControlRecord) {
         self.builder.apply_control(record);
     }
 
-    /// A transaction was begun and neither ended nor aborted: whoever writes next must abort it.
+    /// True if a transaction was neither ended nor aborted. The next writer must abort it.
     pub fn is_transaction_open(&self) -> bool {
         self.open.is_some()
     }
 
-    /// Some SCRAM credential was removed. A Kafka that replays this may lose others of the same mechanism (`ScramDelta`).
+    /// True if a SCRAM credential was removed. When Kafka replays such a record, it may lose other
+    /// credentials of the same mechanism (`ScramDelta`).
     pub fn removed_credential(&self) -> bool {
         self.removed_credential
     }
 
-    /// The image at the end of the log.
+    /// Returns the image at the end of the log.
     pub fn finish(self, end_offset: Offset) -> Result<Image, ApplyError> {
         self.builder.finish(end_offset)
     }

@@ -1,40 +1,33 @@
-//! From a wish to the records that fulfil it.
+//! Validates metadata changes and turns them into records.
 //!
-//! A [`Planner`] holds the state that the changes of one group lead to, so that each is checked against those before it.
-//! Pure but for the random ids of new topics; nothing takes effect until the store has written the records.
+//! A [`Planner`] holds the state after the earlier changes of a group commit, so that each change
+//! is validated against those before it. It is pure except for the random ids of new topics.
+//! Nothing takes effect until the store has written the records.
 
 use std::sync::Arc;
 
 use super::ConfigResource;
 use super::apply::ImageBuilder;
-use super::directory_choice::{DirectoryChoice, LogDirectories};
-use super::records::{
-    ConfigRecord, MetadataRecord, PartitionChange, PartitionRecord, ProducerIds, TopicRecord,
-    directories_supported,
-};
-use super::store::{
+use super::change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
+use super::directory_choice::{DirectoryChoice, LogDirectories, UNASSIGNED};
+use super::records::{
+    ConfigRecord, MetadataRecord, PRODUCER_ID_BLOCK, PartitionChange, PartitionRecord, ProducerIds,
+    TopicRecord, directories_supported,
+};
 use crate::env::Random;
-use crate::types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, Uuid};
+use crate::types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 
-/// Ids that a node takes at a time, as in Kafka.
-pub const PRODUCER_ID_BLOCK: i64 = 1000;
-
-/// Kafka's `DirectoryId.UNASSIGNED`: the broker of that replica will choose.
-pub const UNASSIGNED: DirectoryId =
-    Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
-
-/// What new records say about this node.
+/// This node's identity in new records.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalBroker {
-    /// `node.id`.
     pub id: BrokerId,
-    /// Epoch of its registration.
+    /// The broker epoch of its registration.
     pub epoch: i64,
 }
 
-/// Plans the changes of one group.
+/// Plans the changes of one group commit.
 #[derive(Debug)]
 pub struct Planner {
     builder: ImageBuilder,
@@ -45,7 +38,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// Starts from the newest image; new partitions go to `directories`.
+    /// Starts from the latest image. New partitions are placed in `directories`.
     pub fn new(
         builder: ImageBuilder,
         random: Arc<dyn Random>,
@@ -56,17 +49,17 @@ impl Planner {
         Self { builder, random, local, directories, records: Vec::new() }
     }
 
-    /// The records of the change just planned.
+    /// Takes the records of the change just planned.
     pub fn take_records(&mut self) -> Vec<MetadataRecord> {
         std::mem::take(&mut self.records)
     }
 
-    /// The state that all changes lead to.
+    /// Returns the state after all changes.
     pub fn into_builder(self) -> ImageBuilder {
         self.builder
     }
 
-    /// Creates a topic: topic, then configs, then partitions, as Kafka writes them.
+    /// Emits the topic, config and partition records, in the same order as Kafka.
     pub fn create_topic(&mut self, topic: NewTopic) -> Result<TopicId, MetadataError> {
         if self.builder.topic_id(&topic.name).is_some() {
             return Err(MetadataError::TopicExists(topic.name));
@@ -87,7 +80,6 @@ impl Planner {
         Ok(topic_id)
     }
 
-    /// Deletes a topic.
     pub fn delete_topic(&mut self, topic: &TopicRef) -> Result<TopicId, MetadataError> {
         let found = match topic {
             TopicRef::Name(name) => self.builder.topic_id(name),
@@ -98,7 +90,7 @@ impl Planner {
         Ok(id)
     }
 
-    /// Adds partitions behind the `present` ones.
+    /// Adds partitions to a topic that must currently have `current_count` partitions.
     pub fn create_partitions(
         &mut self,
         topic: TopicId,
@@ -113,7 +105,7 @@ impl Planner {
         Ok(())
     }
 
-    /// Sets and deletes configs; none of them if one concerns a topic that is not there.
+    /// Sets and deletes configs. Fails as a whole if one refers to an unknown topic.
     pub fn change_configs(&mut self, changes: Vec<ConfigChange>) -> Result<(), MetadataError> {
         let missing = |change: &ConfigChange| match &change.resource {
             ConfigResource::Topic(name) => self.builder.topic_id(name).is_none(),
@@ -134,7 +126,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Says where the logs of this node lie; a partition that is not there, or whose log lies there already, is left out.
+    /// Records the log directories of this node's replicas, skipping unknown and unchanged
+    /// partitions.
     pub fn assign_directories(&mut self, assignments: &[DirectoryAssignment]) {
         if !directories_supported(self.builder.image_but_topics().metadata_version()) {
             return;
@@ -158,7 +151,7 @@ impl Planner {
         }
     }
 
-    /// Takes the next block of producer ids.
+    /// Allocates the next block of producer ids.
     pub fn allocate_producer_ids(&mut self) -> Result<ProducerIdBlock, MetadataError> {
         let first = self.builder.image_but_topics().next_producer_id;
         let next = first.get().checked_add(PRODUCER_ID_BLOCK);
@@ -198,7 +191,9 @@ impl Planner {
     }
 
     fn emit(&mut self, record: MetadataRecord) {
-        self.builder.apply(&record).expect("a change is checked before its records are made");
+        self.builder
+            .apply(&record)
+            .expect("a change is validated before its records are generated");
         self.records.push(record);
     }
 }

@@ -1,4 +1,4 @@
-//! Finds topics whose names differ only in `.` and `_`: their metrics would share a name in Kafka.
+//! Detects topic names that differ only in `.` and `_`, whose metric names would collide in Kafka.
 
 use std::collections::HashMap;
 
@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 use super::image::{Image, Topic};
 use crate::types::TopicName;
 
-/// The names that contain either character, by their form with underscores only. Several may share
-/// that form, since topics of one request are not checked against each other.
+/// The names that contain `.` or `_`, keyed by their form with only underscores. Several names may
+/// share a key, because the topics of one request are not checked against each other.
 #[derive(Debug, Default)]
 pub(crate) struct CollisionIndex(Mutex<HashMap<String, SmallVec<[TopicName; 1]>>>);
 
@@ -20,13 +20,13 @@ impl CollisionIndex {
         index
     }
 
-    /// An existing topic that a new topic `name` would collide with.
+    /// Returns an existing topic that a new topic `name` would collide with.
     pub(crate) fn find(&self, name: &TopicName) -> Option<TopicName> {
         let index = self.0.lock();
         index.get(&normalized(name)?).filter(|names| !names.contains(name))?.first().cloned()
     }
 
-    /// Follows a change of one topic id.
+    /// Updates the index for the change of one topic id.
     pub(super) fn replace(&self, before: Option<&Topic>, after: Option<&Topic>) {
         let mut index = self.0.lock();
         if let Some(topic) = after
@@ -38,7 +38,7 @@ impl CollisionIndex {
             && let Some(key) = normalized(&topic.name)
             && let Some(names) = index.get_mut(&key)
         {
-            // Only one: the name may have been added for a successor already.
+            // Remove only one occurrence: a re-created topic may already have added the same name.
             if let Some(at) = names.iter().position(|name| *name == topic.name) {
                 names.remove(at);
             }

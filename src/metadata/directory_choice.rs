@@ -1,38 +1,42 @@
-//! The log directory of a new partition: the one that was asked for beforehand, else the one with the fewest (Kafka's
-//! `LogManager.preferredLogDirs` and `nextLogDirs`).
+//! Chooses the log directory of a new partition: the preferred one if set, otherwise the one with
+//! the fewest partitions (Kafka's `LogManager.preferredLogDirs` and `nextLogDirs`).
 //!
-//! Kafka's controller leaves the choice to the broker, which tells it with `AssignReplicasToDirs`; here they are one, so the
-//! record of the partition names the directory at once, and the log is made there when it is first used.
+//! In Kafka the broker chooses and informs the controller with `AssignReplicasToDirs`. Here both
+//! are one process, so the partition record names the directory from the start, and the log is
+//! created there on first use.
 
 use std::collections::HashMap;
 
-use super::changes::UNASSIGNED;
 use super::image::{Image, Topic};
-use crate::types::{BrokerId, DirectoryId, PartitionIndex, TopicName, TopicPartition};
+use crate::types::{BrokerId, DirectoryId, PartitionIndex, TopicName, TopicPartition, Uuid};
 
-/// Wishes that are kept; a wish above that is not. Kafka has no limit.
+/// Kafka's `DirectoryId.UNASSIGNED`: the replica's broker has not chosen a directory yet.
+pub const UNASSIGNED: DirectoryId =
+    Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+
+/// The maximum number of pending preferences; further ones are ignored. Kafka has no limit.
 const WISHES_MAX: usize = 10_000;
 
-/// The log directories that new partitions may go to.
+/// The log directories in which new partitions may be placed.
 #[derive(Clone, Debug)]
 pub struct LogDirectories {
     usable: Vec<DirectoryId>,
-    /// Where partitions go that are not there yet. Forgotten at a restart, as in Kafka.
+    /// The preferred directories of partitions that do not exist yet. Not persisted, as in Kafka.
     wishes: HashMap<TopicPartition, DirectoryId>,
     node: BrokerId,
-    /// How many of the node's partitions each directory holds.
+    /// The number of this node's partitions in each directory.
     partitions: HashMap<DirectoryId, usize>,
 }
 
 impl LogDirectories {
-    /// The directories of `node` with their partition counts from the image, and no requested placement.
+    /// Takes the partition counts of `node` from the image. There are no preferences yet.
     pub fn new(usable: Vec<DirectoryId>, node: BrokerId, image: &Image) -> Self {
         let mut all = Self { usable, wishes: HashMap::new(), node, partitions: HashMap::new() };
         image.topics.values().for_each(|topic| all.replace(None, Some(topic)));
         all
     }
 
-    /// Follows a change of one topic id.
+    /// Updates the counts for the change of one topic id.
     pub fn replace(&mut self, before: Option<&Topic>, after: Option<&Topic>) {
         for (topic, change) in [(after, 1), (before, -1)] {
             let states = topic.into_iter().flat_map(|topic| &topic.partitions);
@@ -43,21 +47,21 @@ impl LogDirectories {
         }
     }
 
-    /// One has failed.
+    /// Removes a failed directory.
     pub fn remove(&mut self, directory: DirectoryId) {
         self.usable.retain(|known| *known != directory);
     }
 
-    /// Takes note of where a partition is to go if it comes.
+    /// Records the preferred directory of a partition that may be created later.
     pub fn prefer(&mut self, partition: &TopicPartition, directory: DirectoryId) {
         if self.wishes.len() < WISHES_MAX || self.wishes.contains_key(partition) {
             self.wishes.insert(partition.clone(), directory);
         } else {
-            tracing::warn!(%partition, WISHES_MAX, "too many directories are wished for, this wish is not kept");
+            tracing::warn!(%partition, limit = WISHES_MAX, "too many pending log directory preferences; ignoring this one");
         }
     }
 
-    /// Forgets the wishes for partitions that are there.
+    /// Drops the preferences of partitions that now exist.
     pub fn fulfilled(&mut self, image: &Image) {
         let is_there = |name: &TopicPartition| {
             image.topic(name.topic.as_str()).is_some_and(|t| t.partition(name.partition).is_some())
@@ -66,17 +70,16 @@ impl LogDirectories {
     }
 }
 
-/// Chooses for the partitions of one group of changes.
+/// Places the partitions of one group commit.
 #[derive(Debug)]
 pub struct DirectoryChoice {
     directories: Vec<DirectoryId>,
     wishes: HashMap<TopicPartition, DirectoryId>,
-    /// Partitions of each directory.
+    /// The partition count of each directory.
     counts: Vec<usize>,
 }
 
 impl DirectoryChoice {
-    /// Among `directories`.
     pub fn new(directories: LogDirectories) -> Self {
         let LogDirectories { usable: directories, wishes, partitions, .. } = directories;
         let counts =
@@ -84,7 +87,7 @@ impl DirectoryChoice {
         Self { directories, wishes, counts }
     }
 
-    /// The directory for one more partition; of equals the first.
+    /// Chooses the directory for a new partition. Ties go to the first directory.
     pub fn choose(&mut self, topic: Option<&TopicName>, partition: PartitionIndex) -> DirectoryId {
         if let [only] = self.directories[..] {
             return only;
@@ -94,13 +97,13 @@ impl DirectoryChoice {
             return self.directories[at];
         }
         let fewest = self.counts.iter_mut().zip(&self.directories).min_by_key(|(count, _)| **count);
-        // Without a directory the broker is about to end.
+        // With no directory online, the broker is about to shut down.
         let Some((count, directory)) = fewest else { return UNASSIGNED };
         *count += 1;
         *directory
     }
 
-    /// Where the wish for it leads, if there is one and its directory works.
+    /// Returns the index of the partition's preferred directory, if it has one that is online.
     fn wished(&self, topic: Option<&TopicName>, partition: PartitionIndex) -> Option<usize> {
         if self.wishes.is_empty() {
             return None;

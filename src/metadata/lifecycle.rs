@@ -1,6 +1,7 @@
-//! What the store writes when it starts and when it stops cleanly, as an elected Kafka controller and its broker would.
+//! The records written at startup and clean shutdown, as a Kafka controller and its broker would
+//! write them.
 //!
-//! Pure functions from the image found to the records to write (`log-engine` reference 1.10).
+//! These are pure functions from the current image to the records to append.
 
 use super::METADATA_VERSION;
 use super::image::{Image, PartitionState, QuorumState, Topic, is_placeholder};
@@ -12,45 +13,43 @@ use super::records::{
 };
 use crate::types::{BrokerId, DirectoryId, PartitionIndex, Uuid};
 
-/// Features that Kafka 4.0 finalizes in a new cluster, beside `metadata.version`.
+/// The features that Kafka 4.0 finalizes in a new cluster, in addition to `metadata.version`.
 const FORMAT_FEATURES: [(&str, i16); 2] = [("group.version", 1), ("transaction.version", 2)];
 
 const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 
 const NO_LEADER: BrokerId = BrokerId::new(-1);
 
-/// Who formatted a directory whose metadata log is still empty.
+/// What formatted a directory whose metadata log is still empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Formatted {
-    /// Kafka 4.0 to 4.3, by their `bootstrap.checkpoint`.
+    /// Kafka 4.0 to 4.3, recognized by `bootstrap.checkpoint`.
     ByKafka,
-    /// Nobody else.
+    /// Highwater.
     ByUs,
 }
 
-/// This node, as it registers.
+/// The contents of this node's broker registration.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// `node.id`.
     pub id: BrokerId,
-    /// `directory.id` of the directory with the metadata, which the quorum knows.
+    /// The id of the metadata directory, which identifies the voter in the quorum.
     pub metadata_directory: DirectoryId,
-    /// Those of all log directories that work.
+    /// The ids of all online log directories.
     pub log_directories: Vec<DirectoryId>,
-    /// `broker.rack`.
     pub rack: Option<String>,
     /// Advertised addresses.
     pub endpoints: Vec<Endpoint>,
 }
 
 impl Node {
-    /// First record of every epoch.
+    /// Returns the first record of every leader epoch.
     pub fn election(&self) -> Vec<ControlRecord> {
         vec![ControlRecord::LeaderChange { leader: self.id, voters: vec![self.id] }]
     }
 
-    /// What the first batch of a new log says about the quorum: as it was formatted, else this node alone. Nothing for the
-    /// static quorum of a directory that Kafka formatted without voters.
+    /// Returns the quorum records for the first batch of a new log: the formatted voters, or else
+    /// this node alone. Empty for a static quorum that Kafka formatted without voters.
     pub fn new_quorum(&self, found: &QuorumState, formatted: Formatted) -> Vec<ControlRecord> {
         let voters = match (found.kraft_version, formatted) {
             (0, Formatted::ByKafka) => return Vec::new(),
@@ -60,18 +59,18 @@ impl Node {
         vec![ControlRecord::KraftVersion(1), ControlRecord::Voters(voters)]
     }
 
-    /// The quorum of a directory that we format: this node alone.
+    /// Returns this node as the only voter of a directory formatted by Highwater.
     fn only_voter(&self) -> Voter {
         Voter {
             id: self.id,
             directory_id: self.metadata_directory,
-            // Nothing listens there; a Kafka that takes over puts its own address in its place.
+            // Nothing listens on this address. If Kafka takes over, it replaces it with its own.
             endpoints: vec![("CONTROLLER".to_owned(), "127.0.0.1".to_owned(), 9093)],
             kraft_versions: (0, 1),
         }
     }
 
-    /// The registration; its epoch is the offset that it will be written at.
+    /// Returns the registration record. `epoch` is the offset at which it will be written.
     pub fn registration(&self, image: &Image, incarnation: Uuid, epoch: i64) -> MetadataRecord {
         let level = image.metadata_version();
         let supported = directories_supported(level);
@@ -91,7 +90,8 @@ impl Node {
         })
     }
 
-    /// The registration takes part, and every partition that this node may lead gets it as its leader in a new epoch.
+    /// Returns the records that elect this node leader of every eligible partition in a new epoch,
+    /// and unfence it.
     pub fn take_lead(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
         let mut records: Vec<_> = partitions(image)
             .filter_map(|(topic, index, state)| self.elect(image, topic, index, state))
@@ -101,7 +101,7 @@ impl Node {
         records
     }
 
-    /// What a clean stop writes: no partition keeps this node as its leader, and the registration is fenced.
+    /// Returns the records of a clean shutdown, which resign all leaderships and fence this node.
     pub fn give_up_lead(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
         let mut records = vec![self.change(epoch, |change| change.in_controlled_shutdown = true)];
         let elr = image.features.get(ELR_FEATURE).is_some_and(|&level| level >= 1);
@@ -138,7 +138,7 @@ impl Node {
         MetadataRecord::BrokerRegistrationChange(change)
     }
 
-    /// `None` for a partition without a replica here, or whose replica here may lack acknowledged records.
+    /// Returns `None` if this node has no replica, or if its replica may lack acknowledged records.
     fn elect(
         &self,
         image: &Image,
@@ -155,7 +155,7 @@ impl Node {
             tracing::warn!(
                 topic = %topic.name,
                 %partition,
-                "no leader: the replica of this node was not in sync when it stopped"
+                "leaving partition without a leader: this node's replica was not in sync at shutdown"
             );
             return None;
         }
@@ -174,8 +174,9 @@ impl Node {
         })
     }
 
-    /// Names the directory where the log has only one of Kafka's placeholders (migrating, unassigned, lost) and there is only
-    /// one; of several, the broker names the one where it finds the partition or puts it.
+    /// Replaces a placeholder directory (migrating, unassigned or lost) if there is only one log
+    /// directory. With several, the broker later records the one in which it finds or creates the
+    /// log.
     fn assign(
         &self,
         image: &Image,
@@ -195,7 +196,8 @@ impl Node {
     }
 }
 
-/// The bootstrap records of a new log: the levels found in a formatted directory, else those of Kafka 4.0.
+/// Returns the bootstrap records of a new log: the formatted feature levels, or else those of Kafka
+/// 4.0.
 pub fn bootstrap(image: &Image) -> Vec<MetadataRecord> {
     let found: Vec<(&str, i16)> =
         image.features.iter().map(|(name, level)| (name.as_str(), *level)).collect();
@@ -219,7 +221,7 @@ pub fn bootstrap(image: &Image) -> Vec<MetadataRecord> {
     records
 }
 
-/// Whatever is finalized, this node must serve.
+/// Declares support for exactly the finalized features.
 fn supported_features(image: &Image) -> Vec<SupportedFeature> {
     let feature = |(name, level): (&String, &i16)| {
         let min = if name == METADATA_VERSION { OLDEST_LEVEL } else { 0 };
@@ -228,7 +230,7 @@ fn supported_features(image: &Image) -> Vec<SupportedFeature> {
     image.features.iter().map(feature).collect()
 }
 
-/// All partitions, by topic name, so that the same image always gives the same records.
+/// Iterates in topic name order, so that the same image always produces the same records.
 fn partitions(image: &Image) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
     let mut topics: Vec<&Topic> = image.topics.values().map(AsRef::as_ref).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));

@@ -1,9 +1,11 @@
-//! The cluster image (topics, configs, producer ids, ...) and the store that changes it.
+//! The metadata image (topics, configs, producer ids, ...) and the store that changes it.
 //!
-//! A change is a batch of Kafka's own metadata records, appended to `__cluster_metadata-0` and synced, then applied to the
-//! image by the same function that replays the log at start. Readers take the newest immutable [`Image`].
+//! A change is a batch of Kafka's metadata records. It is appended to `__cluster_metadata-0` and
+//! synced, then applied to the image by the same function that replays the log at startup. Readers
+//! take the latest immutable [`Image`].
 
 mod apply;
+mod change;
 mod changes;
 mod collisions;
 mod compat;
@@ -19,13 +21,15 @@ mod spare_maps;
 mod store;
 
 pub use apply::{ApplyError, ImageBuilder, Replay};
-pub(crate) use collisions::CollisionIndex;
-pub use image::{ConfigResource, Image, METADATA_VERSION, PartitionState, QuorumState, Topic};
-pub use journal::Voter;
-pub use opening::{FoundMetadata, OpenMetadataError, Understood};
-pub use records::{Endpoint, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature};
-pub use serving::Serving;
-pub use store::{
-    ConfigChange, DirectoryAssignment, ImageListener, MetadataError, MetadataStore, NewTopic,
-    OpenMetadata, ProducerIdBlock, TopicRef,
+pub use change::{
+    ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
+pub(crate) use collisions::CollisionIndex;
+pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};
+pub use opening::{FoundMetadata, OpenMetadata, OpenMetadataError, Understood};
+pub use records::{
+    Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
+    Voter,
+};
+pub use serving::Serving;
+pub use store::{ImageListener, MetadataStore};

@@ -1,5 +1,5 @@
-//! Opens a metadata log in two steps: [`Understood::read`] reads it and checks that this node may go on with it, and changes
-//! nothing; [`open`] writes what a start writes, formatting a log that is new.
+//! Opens the metadata log in two steps. [`ValidatedLog::read`] reads and validates it without
+//! changing anything. [`open`] then writes the startup records, formatting the log if it is new.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,36 +9,105 @@ use super::apply::{ApplyError, ImageBuilder, Replay};
 use super::image::Image;
 use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, Loaded};
 use super::lifecycle::{self, Formatted, Node};
-use super::records::MetadataRecord;
+use super::records::{Endpoint, MetadataRecord};
 use super::serving::{self, Serving};
-use super::store::{OpenMetadata, put};
-use crate::env::FileSystem;
-use crate::storage::METADATA_DIRECTORY;
-use crate::types::{DirectoryId, LeaderEpoch, Offset, TopicPartition};
+use crate::env::{EntryKind, Env, FileSystem};
+use crate::storage::{DirectoryName, LogDirectory, METADATA_DIRECTORY};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};
 
-/// Features of a directory that Kafka 4.0 to 4.3 formatted and never started on.
+/// The feature levels of a directory that Kafka 4.0 to 4.3 formatted but never started on.
 const BOOTSTRAP_CHECKPOINT: &str = "bootstrap.checkpoint";
 
-/// Why a metadata log is not gone on with.
+/// The arguments for opening the metadata store.
+#[derive(Clone, Debug)]
+pub struct OpenMetadata {
+    pub env: Env,
+    /// The directory that contains `__cluster_metadata-0`; formatted if empty.
+    pub directory: PathBuf,
+    pub node_id: BrokerId,
+    /// From `meta.properties`, which the caller creates for a new directory.
+    pub cluster_id: String,
+    /// `directory.id` from `meta.properties`.
+    pub directory_id: DirectoryId,
+    /// The directory is one of `log.dirs`, so it may also store partitions.
+    pub holds_partitions: bool,
+    /// The ids of the other online log directories, in the order of `log.dirs`.
+    pub other_directories: Vec<DirectoryId>,
+    /// The rack in this node's registration.
+    pub rack: Option<String>,
+    /// The advertised addresses in this node's registration.
+    pub endpoints: Vec<Endpoint>,
+    /// Bytes of records after which a snapshot is written
+    /// (`metadata.log.max.record.bytes.between.snapshots`).
+    pub snapshot_after_bytes: u64,
+}
+
+impl OpenMetadata {
+    /// Kafka's default of `metadata.log.max.record.bytes.between.snapshots`.
+    pub const SNAPSHOT_AFTER_BYTES: u64 = 20 * 1024 * 1024;
+
+    /// Returns the arguments for a node with one log directory, no rack and no endpoints.
+    pub fn new(env: Env, directory: &LogDirectory, node_id: BrokerId) -> Self {
+        Self {
+            env,
+            directory: directory.path().to_owned(),
+            node_id,
+            cluster_id: directory.cluster_id().to_owned(),
+            directory_id: directory.directory_id(),
+            holds_partitions: true,
+            other_directories: Vec::new(),
+            rack: None,
+            endpoints: Vec::new(),
+            snapshot_after_bytes: Self::SNAPSHOT_AFTER_BYTES,
+        }
+    }
+
+    /// Returns the ids of all directories that may store partitions.
+    pub(super) fn log_directories(&self) -> Vec<DirectoryId> {
+        let own = self.holds_partitions.then_some(self.directory_id);
+        own.into_iter().chain(self.other_directories.iter().copied()).collect()
+    }
+
+    pub(super) fn to_found(&self) -> Result<FoundMetadata, OpenMetadataError> {
+        let listed = self.env.files.list(&self.directory).map_err(|e| {
+            OpenMetadataError::Unusable(format!("{} cannot be read: {e}", self.directory.display()))
+        })?;
+        let directories = listed.iter().filter(|entry| entry.kind == EntryKind::Directory);
+        let mut partitions =
+            directories.filter_map(|entry| DirectoryName::parse(&entry.name).partition());
+        Ok(FoundMetadata {
+            directory: self.directory.clone(),
+            cluster_id: Some(self.cluster_id.clone()),
+            serving: Serving {
+                node_id: self.node_id,
+                metadata_directory: Some(self.directory_id),
+                log_directories: vec![Some(self.directory_id)],
+            },
+            partition: partitions.next(),
+        })
+    }
+}
+
+/// Why the metadata log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenMetadataError {
-    /// It could not be written.
+    /// Writing the log failed.
     #[error("the metadata log cannot be written: {0}")]
     Journal(io::Error),
-    /// Files found cannot be used; the text says what to do.
+    /// The files are unreadable or corrupt. The message includes the remedy.
     #[error("{0}")]
     Unusable(String),
-    /// The log is in order, but holds what this release does not serve.
-    #[error("{} cannot be served, and nothing was changed: {}", .directory.display(), .refusals.join("; "))]
+    /// The log is valid but uses something that this release does not support.
+    #[error("{} is not supported by this release; nothing was changed: {}", .directory.display(), .refusals.join("; "))]
     CannotServe {
-        /// The metadata log.
+        /// The directory of the metadata log.
         directory: PathBuf,
-        /// What, and the way out of each.
+        /// Each cause with its remedy.
         refusals: Vec<String>,
     },
 }
 
-/// A log that this node leads.
+/// A metadata log that is open for writing.
 pub struct Opened {
     pub journal: Journal,
     pub image: Image,
@@ -46,29 +115,30 @@ pub struct Opened {
     pub broker_epoch: i64,
 }
 
-/// Where a metadata log may lie, and whose it must be.
+/// The location of the metadata log and the node that it must belong to.
 #[derive(Clone, Debug)]
 pub struct FoundMetadata {
     /// The directory with `__cluster_metadata-0`.
     pub directory: PathBuf,
-    /// `cluster.id` from `meta.properties`, or the one to format with; `None` if that is still to be made.
+    /// `cluster.id` from `meta.properties` or from the configuration; `None` if it has yet to be
+    /// generated.
     pub cluster_id: Option<String>,
     /// This node and its log directories.
     pub serving: Serving,
-    /// A partition that has a directory in any of them.
+    /// Any partition that exists in one of the log directories.
     pub partition: Option<TopicPartition>,
 }
 
-/// A metadata log that this node may go on with. Nothing was changed yet.
+/// A metadata log that has been read and validated, but not modified.
 #[derive(Debug)]
 pub struct Understood {
     loaded: Loaded,
-    /// `None` for a log that has features already.
+    /// `None` if the log already has feature levels.
     formatted: Option<Formatted>,
 }
 
 impl Understood {
-    /// Reads the log and refuses it for whatever cannot be served. Blocks.
+    /// Reads the log and rejects it if it uses anything unsupported. Blocks.
     pub fn read(files: &dyn FileSystem, found: &FoundMetadata) -> Result<Self, OpenMetadataError> {
         let directory = found.directory.join(METADATA_DIRECTORY);
         let cluster_id = found.cluster_id.as_deref().unwrap_or_default();
@@ -76,7 +146,7 @@ impl Understood {
         if loaded.image.end_offset == Offset::ZERO {
             refuse_orphans(found)?;
         }
-        // The first start on a log may have ended right after its first batch.
+        // The first run may have crashed right after writing the first batch.
         let lacks_features =
             loaded.image.end_offset == Offset::ZERO || loaded.image.metadata_version() == 0;
         let formatted = match lacks_features {
@@ -90,19 +160,20 @@ impl Understood {
         Ok(Self { loaded, formatted })
     }
 
-    /// The state that was found.
+    /// Returns the state at the end of the log.
     pub fn image(&self) -> &Image {
         &self.loaded.image
     }
 
-    /// The id that the quorum knows the metadata directory by, for a `meta.properties` that has lost it.
+    /// Returns the metadata directory's id according to the quorum, for use if `meta.properties`
+    /// has none.
     pub fn directory_id(&self) -> Option<DirectoryId> {
         self.image().quorum.voters.first().map(|voter| voter.directory_id)
     }
 }
 
-/// Goes on with a log that was understood. One sync for a log that was there; three for a new one, the log directory's own
-/// names included.
+/// Opens a validated log for writing. This takes one fsync for an existing log and three for a new
+/// one, including that of the log directory.
 pub fn open(args: &OpenMetadata, understood: Understood) -> Result<Opened, OpenMetadataError> {
     let Understood { mut loaded, formatted } = understood;
     loaded.image.cluster_id.clone_from(&args.cluster_id);
@@ -127,7 +198,8 @@ pub fn open(args: &OpenMetadata, understood: Understood) -> Result<Opened, OpenM
     lead(args, node, loaded, election, transition)
 }
 
-/// Takes the lead in a new epoch: election, `transition`, registration, partitions, all in one write.
+/// Starts a new leader epoch. The election, `transition`, the registration and the partition
+/// changes are one append.
 fn lead(
     args: &OpenMetadata,
     node: Node,
@@ -152,7 +224,7 @@ fn lead(
     Ok(Opened { journal, image: start.image, node, broker_epoch })
 }
 
-/// The batches of a start and the image that they lead to.
+/// The startup batches and the image that results from them.
 struct Start {
     batches: BatchWriter,
     image: Image,
@@ -173,13 +245,13 @@ impl Start {
         let mut builder = ImageBuilder::new(std::mem::take(&mut self.image));
         records.iter().try_for_each(|record| builder.apply(record)).map_err(contradiction)?;
         let level = builder.image_but_topics().metadata_version();
-        put(&mut self.batches, records, level);
+        self.batches.change(records, level);
         self.image = builder.finish(self.batches.next_offset()).map_err(contradiction)?;
         Ok(())
     }
 }
 
-/// Takes over the features of a formatted directory, if that is what it is.
+/// Adopts the feature levels in `bootstrap.checkpoint`, if Kafka formatted the directory.
 fn read_formatted(
     files: &dyn FileSystem,
     directory: &Path,
@@ -201,7 +273,7 @@ fn read_formatted(
     Ok(Formatted::ByKafka)
 }
 
-/// A new metadata log would disown the partitions that lie there.
+/// Creating a new metadata log would orphan existing partitions.
 fn refuse_orphans(found: &FoundMetadata) -> Result<(), OpenMetadataError> {
     match &found.partition {
         None => Ok(()),
@@ -218,7 +290,7 @@ fn unreadable(path: &Path, e: &io::Error) -> OpenMetadataError {
 
 fn contradiction(e: ApplyError) -> OpenMetadataError {
     OpenMetadataError::Unusable(format!(
-        "the metadata log contradicts itself: {e}; restore it from a backup"
+        "the metadata log is inconsistent: {e}; restore it from a backup"
     ))
 }
 

@@ -1,7 +1,8 @@
-//! What of a cluster's metadata this release cannot serve: each with its name and the way out.
+//! Detects cluster metadata that this release does not support, and describes each cause with its
+//! remedy.
 //!
-//! Pure: from the image that was found to the reasons. The start refuses a directory for any of them before it has changed
-//! anything, and `highwater check` prints them.
+//! These are pure functions of the image. Startup rejects such a directory before changing
+//! anything, and `highwater check` prints the reasons.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +10,20 @@ use super::image::{ConfigResource, Image, PartitionState, Topic};
 use super::records::{OLDEST_LEVEL, newest_level_of};
 use crate::types::{BrokerId, DirectoryId};
 
-/// Topics or partitions that a refusal names; of more it says how many there are.
+/// The maximum number of topics or partitions listed in one message; the rest are counted.
 const NAMED_MAX: usize = 3;
 
-/// The node that is to serve, as far as its log directories tell.
+/// The identity of this node according to its log directories.
 #[derive(Clone, Debug)]
 pub struct Serving {
-    /// `node.id`.
     pub node_id: BrokerId,
-    /// `directory.id` of the metadata directory; `None` where it was lost, or is still to be made.
+    /// The id of the metadata directory; `None` if it is missing or has yet to be generated.
     pub metadata_directory: Option<DirectoryId>,
-    /// `directory.id` of each log directory, in their order.
+    /// The id of each log directory, in configured order.
     pub log_directories: Vec<Option<DirectoryId>>,
 }
 
-/// All reasons not to serve `image`; empty if there are none.
+/// Returns every reason why this node cannot run on `image`.
 pub fn refusals(image: &Image, serving: &Serving) -> Vec<String> {
     let found = [
         other_voters(image, serving),
@@ -59,7 +59,7 @@ fn other_directory(image: &Image, serving: &Serving) -> Option<String> {
     let ours = serving.metadata_directory?;
     (voter.id == serving.node_id && voter.directory_id != ours).then(|| {
         format!(
-            "the metadata belongs to the directory {}, but meta.properties says directory.id={ours}: put the former into meta.properties",
+            "the metadata belongs to the directory {}, but meta.properties has directory.id={ours}: set directory.id to the former",
             voter.directory_id
         )
     })
@@ -68,13 +68,13 @@ fn other_directory(image: &Image, serving: &Serving) -> Option<String> {
 fn kraft_version(image: &Image) -> Option<String> {
     let version = image.quorum.kraft_version;
     (!(0..=1).contains(&version)).then(|| {
-        format!("kraft.version is at level {version}, and this release knows 0 and 1: go on with the Kafka that raised it")
+        format!("kraft.version is at level {version}, and this release supports 0 and 1: keep using the Kafka version that raised it")
     })
 }
 
 fn old_level(image: &Image) -> Option<String> {
     let level = image.metadata_version();
-    // 0: a log that is about to be formatted.
+    // Level 0 means that the log is about to be formatted.
     (level != 0 && level < OLDEST_LEVEL).then(|| {
         format!("metadata.version is at level {level}, older than Kafka 3.3: upgrade the cluster with Kafka 3.9 first")
     })
@@ -93,13 +93,13 @@ fn unknown_features(image: &Image) -> Option<String> {
         .collect();
     (!named.is_empty()).then(|| {
         format!(
-            "features of a newer Kafka than 4.4 are finalized: {}. Lower them with kafka-features.sh downgrade under the Kafka that serves them, or go on with that Kafka",
+            "features of a newer Kafka than 4.4 are finalized: {}. Lower them with kafka-features.sh downgrade while running that Kafka version, or keep using it",
             named.join(", ")
         )
     })
 }
 
-/// Part of their records lies where nothing here reads it.
+/// Some records of tiered topics are in remote storage, which Highwater cannot read.
 fn tiered_topics(image: &Image) -> Option<String> {
     let is_tiered = |topic: &&Topic| {
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
@@ -110,13 +110,13 @@ fn tiered_topics(image: &Image) -> Option<String> {
     let tiered: BTreeSet<&str> = topics(image).filter(is_tiered).map(|t| t.name.as_str()).collect();
     (!tiered.is_empty()).then(|| {
         format!(
-            "tiered storage is on for {}: older records lie in a remote tier, which is not served here. Under Kafka, bring them back or let them go: kafka-configs.sh --alter --add-config remote.storage.enable=false,remote.log.delete.on.disable=true, or delete the topics",
+            "tiered storage is on for {}: older records are in remote storage, which is not supported. In Kafka, disable it and discard those records with kafka-configs.sh --alter --add-config remote.storage.enable=false,remote.log.delete.on.disable=true, or delete the topics",
             some_of(&tiered)
         )
     })
 }
 
-/// Partitions that only other brokers have.
+/// Finds partitions that have replicas only on other brokers.
 fn foreign_partitions(image: &Image, serving: &Serving) -> Option<String> {
     let foreign: BTreeSet<String> = partitions(image)
         .filter(|(_, _, state)| !state.replicas.contains(&serving.node_id))
@@ -131,11 +131,12 @@ fn foreign_partitions(image: &Image, serving: &Serving) -> Option<String> {
     })
 }
 
-/// A log directory that the node had and that nobody names now: what was in it would be missed by nobody.
+/// Finds registered log directories that are no longer configured, whose data would silently
+/// disappear.
 fn missing_directories(image: &Image, serving: &Serving) -> Option<String> {
     let registered = &image.broker(serving.node_id)?.log_dirs;
     if registered.len() <= serving.log_directories.len() {
-        // One that was replaced, or whose disk is broken: its partitions alone suffer.
+        // A replaced or failed directory only takes its own partitions offline.
         return None;
     }
     let missing = |id: &&DirectoryId| !serving.log_directories.contains(&Some(**id));
@@ -146,7 +147,7 @@ fn missing_directories(image: &Image, serving: &Serving) -> Option<String> {
         .collect();
     (!affected.is_empty()).then(|| {
         format!(
-            "log directories of this node are missing ({}), and in them lie {}: name all of them in log.dirs. In place of one that is lost for good name an empty directory: its partitions are then offline until their topics are deleted",
+            "log directories of this node are missing ({}); they store {}: list all of them in log.dirs. Replace a permanently lost directory with an empty one; its partitions stay offline until their topics are deleted",
             listed(&ids),
             some_of(&affected)
         )
@@ -174,7 +175,7 @@ fn listed<T: ToString>(items: &[T]) -> String {
     texts.join(", ")
 }
 
-/// The first names, and how many more there are.
+/// Lists the first names and counts the rest.
 fn some_of<T: AsRef<str>>(names: &BTreeSet<T>) -> String {
     let first: Vec<&str> = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect();
     match names.len().checked_sub(NAMED_MAX) {

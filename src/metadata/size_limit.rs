@@ -7,8 +7,8 @@
 use std::io;
 use std::sync::Arc;
 
+use super::change::{ConfigChange, MetadataError, NewTopic};
 use super::image::{ConfigResource, Image};
-use super::store::{ConfigChange, MetadataError, NewTopic};
 
 /// Estimated heap bytes of a topic, including a name of the maximum length.
 const TOPIC_BYTES: usize = 768;

@@ -1,20 +1,20 @@
-//! Changes a shared hash map without copying it.
+//! Updates a shared hash map without copying it.
 //!
-//! Readers get the image's plain `HashMap`s, so a lookup costs the least it can. A map that
-//! readers hold must not change, and copying it for each change would cost as much as there are
-//! topics. So the maps of earlier images are kept as spares, each with the keys that have changed
-//! since. Once no reader holds a spare, updating those keys turns it into the next map. Only if
-//! readers hold all spares is the map copied.
+//! Readers get the image's plain `HashMap`s, which keeps lookups as cheap as possible. A map held
+//! by readers must not change, and copying it for each change would take time proportional to the
+//! number of topics. The maps of earlier images are therefore kept as spares, each with the keys
+//! that have changed since. Once no reader holds a spare, updating those keys turns it into the
+//! next map. The map is copied only if readers hold all spares.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// Most spares of one map; the oldest is dropped for a new one.
+/// The maximum number of spares per map. The oldest is dropped first.
 const SPARES_MAX: usize = 4;
 
-/// A spare is dropped when it lacks this many changes plus a quarter of the map: by then a copy
-/// costs no more than a few entries for each change that was made.
+/// A spare is dropped when it lags by this many changes plus a quarter of the map's size. By then a
+/// full copy costs only a few entries per change.
 const STALE_KEYS_MIN: usize = 64;
 
 /// Earlier versions of one map. Every change of that map must go through [`SpareMaps::make_mut`].
@@ -27,7 +27,7 @@ pub(super) struct SpareMaps<K, V> {
 #[derive(Clone, Debug)]
 struct Spare<K, V> {
     map: Arc<HashMap<K, V>>,
-    /// It equals the current map except at these keys.
+    /// The spare equals the current map except at these keys.
     stale_keys: Vec<K>,
 }
 
@@ -38,7 +38,7 @@ impl<K, V> Default for SpareMaps<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> SpareMaps<K, V> {
-    /// As [`Arc::make_mut`], for a caller that changes nothing but the entry of `key`.
+    /// Like [`Arc::make_mut`], for a caller that changes only the entry of `key`.
     pub(super) fn make_mut<'m>(
         &mut self,
         map: &'m mut Arc<HashMap<K, V>>,
@@ -59,7 +59,7 @@ impl<K: Clone + Eq + Hash, V: Clone> SpareMaps<K, V> {
         Arc::make_mut(map)
     }
 
-    /// The newest spare that no reader holds, made equal to `current`.
+    /// Brings the newest spare that no reader holds up to date with `current`.
     fn reuse(&mut self, current: &HashMap<K, V>) -> Option<Arc<HashMap<K, V>>> {
         let free = self.spares.iter_mut().rposition(|spare| Arc::get_mut(&mut spare.map).is_some());
         let Spare { mut map, stale_keys } = self.spares.remove(free?);

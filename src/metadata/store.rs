@@ -1,8 +1,9 @@
-//! The store in its standalone form: Kafka's local metadata log.
+//! The metadata store of a standalone node, backed by a local KRaft metadata log.
 //!
-//! Changes are blocking calls from the blocking pool. Each queues what it wants and then takes the writer's lock; whoever
-//! gets it first writes everything that is queued with one append and one sync, and the others find their change done.
-//! Readers take the newest image and never wait.
+//! Changes are blocking calls made from the blocking pool, and use group commit. Each caller queues
+//! its change and then takes the writer lock. The first to get the lock writes the whole queue with
+//! one append and one fsync, and the others find their change done. Readers take the latest image
+//! and never wait.
 
 use std::fmt;
 use std::io;
@@ -13,180 +14,38 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 
 use super::apply::{ImageBuilder, Spares};
+use super::change::{
+    ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
+};
 use super::changes::{LocalBroker, Planner};
 use super::collisions::CollisionIndex;
 use super::directory_choice::LogDirectories;
-use super::image::{ConfigResource, Image};
-use super::journal::{AppendError, BatchWriter, Journal};
+use super::image::Image;
+use super::journal::{AppendError, Journal};
 use super::lifecycle::Node;
-use super::opening::{self, FoundMetadata, OpenMetadataError, Understood};
-use super::records::{Endpoint, MetadataRecord, transactions_supported};
-use super::serving::Serving;
+use super::opening::{self, OpenMetadata, OpenMetadataError, Understood};
 use super::size_limit::SizeLimit;
-use crate::env::{EntryKind, Env, is_no_room};
-use crate::storage::{DirectoryName, LogDirectory};
-use crate::types::{
-    BrokerId, DirectoryId, PartitionIndex, ProducerId, TopicId, TopicName, TopicPartition,
-};
+use crate::env::{Env, is_no_room};
+use crate::storage::LogDirectory;
+use crate::types::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 
-/// What opening the store needs.
-#[derive(Clone, Debug)]
-pub struct OpenMetadata {
-    /// Clock, random numbers, files.
-    pub env: Env,
-    /// The directory that holds `__cluster_metadata-0`; formatted if empty.
-    pub directory: PathBuf,
-    /// This node.
-    pub node_id: BrokerId,
-    /// From `meta.properties` (made by the caller when the directory is new).
-    pub cluster_id: String,
-    /// `directory.id` from `meta.properties`.
-    pub directory_id: DirectoryId,
-    /// It is one of `log.dirs`, so partitions may lie in it too.
-    pub holds_partitions: bool,
-    /// `directory.id` of the other log directories that work, in the order of `log.dirs`.
-    pub other_directories: Vec<DirectoryId>,
-    /// Goes into this node's registration.
-    pub rack: Option<String>,
-    /// Advertised addresses, for this node's registration.
-    pub endpoints: Vec<Endpoint>,
-    /// Bytes of records after which a snapshot is written (`metadata.log.max.record.bytes.between.snapshots`).
-    pub snapshot_after_bytes: u64,
-}
-
-impl OpenMetadata {
-    /// Kafka's default of `metadata.log.max.record.bytes.between.snapshots`.
-    pub const SNAPSHOT_AFTER_BYTES: u64 = 20 * 1024 * 1024;
-
-    /// For the log directory of one node, without rack and addresses.
-    pub fn new(env: Env, directory: &LogDirectory, node_id: BrokerId) -> Self {
-        Self {
-            env,
-            directory: directory.path().to_owned(),
-            node_id,
-            cluster_id: directory.cluster_id().to_owned(),
-            directory_id: directory.directory_id(),
-            holds_partitions: true,
-            other_directories: Vec::new(),
-            rack: None,
-            endpoints: Vec::new(),
-            snapshot_after_bytes: Self::SNAPSHOT_AFTER_BYTES,
-        }
-    }
-
-    /// All that partitions may lie in.
-    pub(super) fn log_directories(&self) -> Vec<DirectoryId> {
-        let own = self.holds_partitions.then_some(self.directory_id);
-        own.into_iter().chain(self.other_directories.iter().copied()).collect()
-    }
-
-    fn to_found(&self) -> Result<FoundMetadata, OpenMetadataError> {
-        let listed = self.env.files.list(&self.directory).map_err(|e| {
-            OpenMetadataError::Unusable(format!("{} cannot be read: {e}", self.directory.display()))
-        })?;
-        let directories = listed.iter().filter(|entry| entry.kind == EntryKind::Directory);
-        let mut partitions =
-            directories.filter_map(|entry| DirectoryName::parse(&entry.name).partition());
-        Ok(FoundMetadata {
-            directory: self.directory.clone(),
-            cluster_id: Some(self.cluster_id.clone()),
-            serving: Serving {
-                node_id: self.node_id,
-                metadata_directory: Some(self.directory_id),
-                log_directories: vec![Some(self.directory_id)],
-            },
-            partition: partitions.next(),
-        })
-    }
-}
-
-/// The log directory of this node's replica of a partition (a wish of Kafka's `AssignReplicasToDirs`).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DirectoryAssignment {
-    /// Topic.
-    pub topic: TopicId,
-    /// Partition.
-    pub partition: PartitionIndex,
-    /// Where its log lies from now on.
-    pub directory: DirectoryId,
-}
-
-/// A topic to be created; already validated by the caller but for existence.
-#[derive(Clone, Debug)]
-pub struct NewTopic {
-    /// Name.
-    pub name: TopicName,
-    /// Replicas of each partition.
-    pub partitions: Vec<Vec<BrokerId>>,
-    /// Overrides, validated.
-    pub configs: Vec<(String, String)>,
-}
-
-/// A topic by name or id.
-#[derive(Clone, Debug)]
-pub enum TopicRef {
-    /// By name.
-    Name(TopicName),
-    /// By id.
-    Id(TopicId),
-}
-
-/// Sets (or with `None` deletes) one config of a resource.
-#[derive(Clone, Debug)]
-pub struct ConfigChange {
-    /// Whose.
-    pub resource: ConfigResource,
-    /// Key.
-    pub key: String,
-    /// New value.
-    pub value: Option<String>,
-}
-
-/// Producer ids that this node may hand out: `first..first + count`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProducerIdBlock {
-    /// First of the block.
-    pub first: ProducerId,
-    /// 1000 as in Kafka.
-    pub count: i64,
-}
-
-/// Why a change could not be made.
-#[derive(Debug, thiserror::Error)]
-pub enum MetadataError {
-    /// There is a topic of that name.
-    #[error("topic '{0}' already exists")]
-    TopicExists(TopicName),
-    /// There is no such topic.
-    #[error("there is no such topic")]
-    UnknownTopic,
-    /// The topic has not as many partitions as the caller believed.
-    #[error("the topic has {0} partitions by now")]
-    PartitionCountChanged(usize),
-    /// The journal could not be written: for now if there was no room, else for good.
-    #[error("the metadata log cannot be written: {0}")]
-    Journal(Arc<io::Error>),
-    /// All producer ids were handed out.
-    #[error("the metadata log has no producer ids left")]
-    NoProducerIds,
-}
-
-/// Sees each change; see [`MetadataStore::subscribe`].
+/// Observes each change; see [`MetadataStore::subscribe`].
 pub type ImageListener = Box<dyn Fn(&Arc<Image>, &Arc<Image>) + Send + Sync>;
 
-/// Owner of the metadata log. Methods that change something block until it is durable and the image shows it.
+/// Owns the metadata log. Methods that make a change block until it is durable and visible in the
+/// image.
 pub struct MetadataStore {
     env: Env,
     node: Node,
     directory: PathBuf,
     local: LocalBroker,
-    /// The log directories that new partitions may go to; those that fail are taken out.
+    /// The online log directories, in which new partitions may be placed.
     directories: Mutex<LogDirectories>,
-    /// Locked as long as the store lives, where nobody else holds the directory.
+    /// A dedicated metadata directory, kept locked for the lifetime of the store.
     held: Option<LogDirectory>,
     snapshot_after_bytes: u64,
     image: ArcSwap<Image>,
-    /// Of the newest image.
+    /// Indexes the topic names of the latest image.
     collisions: CollisionIndex,
     size_limit: Mutex<SizeLimit>,
     queue: Mutex<Vec<Queued>>,
@@ -194,38 +53,39 @@ pub struct MetadataStore {
     listeners: RwLock<Vec<ImageListener>>,
 }
 
-/// What appends, and whether it still may.
+/// The state under the writer lock.
 struct Writer {
     journal: Journal,
     end: Option<Arc<io::Error>>,
-    /// A snapshot is due once the journal has grown to this.
+    /// A snapshot is due once this many bytes have been appended since the last one.
     next_snapshot_bytes: u64,
-    /// For the next image.
+    /// Reusable maps for the next image.
     spares: Spares,
 }
 
-/// Checks a change and makes its records.
+/// Validates a change and generates its records.
 type Plan = Box<dyn FnOnce(&mut Planner) + Send>;
 
-/// A change that waits to be written.
+/// A change waiting for the next group commit.
 struct Queued {
     plan: Plan,
     done: Arc<Done>,
 }
 
-/// Set once a change is durable and published, or can never be.
+/// Set when a change has been synced and published, or has failed.
 type Done = OnceLock<Result<(), Arc<io::Error>>>;
 
 impl MetadataStore {
-    /// Reads the metadata log of a node with one log directory and goes on with it: see [`MetadataStore::lead`].
+    /// Reads and opens the metadata log of a node with one log directory; see
+    /// [`MetadataStore::become_leader`].
     pub fn open(args: OpenMetadata) -> Result<Self, OpenMetadataError> {
         let files = args.env.files.as_ref();
         let understood = Understood::read(files, &args.to_found()?)?;
         Self::lead(args, understood)
     }
 
-    /// Goes on with a metadata log that was understood: formats it if it is new, registers this node in a new epoch and makes
-    /// it leader of what it may lead. Blocks.
+    /// Opens a validated metadata log for writing: formats it if it is new, registers this node in
+    /// a new epoch and elects it leader of every eligible partition. Blocks.
     pub fn lead(args: OpenMetadata, understood: Understood) -> Result<Self, OpenMetadataError> {
         let opened = opening::open(&args, understood)?;
         let usable = opened.node.log_directories.clone();
@@ -251,7 +111,7 @@ impl MetadataStore {
         })
     }
 
-    /// The newest image. Wait-free.
+    /// Returns the latest image. Wait-free.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
@@ -262,13 +122,14 @@ impl MetadataStore {
         *self.size_limit.lock() = SizeLimit::new(&self.image(), budget_bytes, is_exempt);
     }
 
-    /// The topic names of the newest image, for the check of new ones.
+    /// Returns the index used to check new topic names for collisions.
     pub(crate) fn collisions(&self) -> &CollisionIndex {
         &self.collisions
     }
 
-    /// Calls `listener` with the image before and after each change, on the changing thread, once the change is durable
-    /// and published and before its caller returns. A listener must not change the store.
+    /// Calls `listener` with the old and new image of each change. It runs on the writing thread,
+    /// after the change is synced and published and before the change's caller returns. A listener
+    /// must not change the store.
     pub fn subscribe(&self, listener: ImageListener) {
         self.listeners.write().push(listener);
     }
@@ -294,7 +155,8 @@ impl MetadataStore {
         self.change(plan).unwrap_or_else(|e| fail_all(count, &e))
     }
 
-    /// Adds partitions to a topic: `added[i]` are the replicas of the partition with index (present count + i). Blocks.
+    /// Adds partitions to a topic that has `current_count` partitions. `added` holds the replicas
+    /// of each new one. Blocks.
     pub fn create_partitions(
         &self,
         topic: TopicId,
@@ -313,8 +175,8 @@ impl MetadataStore {
         self.change(plan).map_err(MetadataError::Journal)?
     }
 
-    /// Says where logs lie: what a move between directories commits to. Partitions that are not there any more are left out.
-    /// Blocks.
+    /// Records the log directories of partitions, which commits a move between directories.
+    /// Partitions that no longer exist are skipped. Blocks.
     pub fn assign_directories(
         &self,
         assignments: Vec<DirectoryAssignment>,
@@ -328,22 +190,23 @@ impl MetadataStore {
         &self.directory
     }
 
-    /// New partitions go to other log directories.
+    /// Stops placing new partitions in a failed log directory.
     pub fn directory_failed(&self, directory: DirectoryId) {
         self.directories.lock().remove(directory);
     }
 
-    /// If the partition is ever created, its log goes there (Kafka's `LogManager.maybeUpdatePreferredLogDir`).
+    /// Sets the log directory for a partition that may be created later (Kafka's
+    /// `LogManager.maybeUpdatePreferredLogDir`).
     pub fn prefer_directory(&self, partition: &TopicPartition, directory: DirectoryId) {
         self.directories.lock().prefer(partition, directory);
     }
 
-    /// Keeps the directory locked that holds the metadata and nothing else.
+    /// Takes ownership of a dedicated metadata directory, to keep it locked.
     pub fn hold(&mut self, directory: LogDirectory) {
         self.held = Some(directory);
     }
 
-    /// Takes a block of producer ids. Blocks.
+    /// Allocates a block of producer ids. Blocks.
     pub fn allocate_producer_ids(&self) -> Result<ProducerIdBlock, MetadataError> {
         self.change(Planner::allocate_producer_ids).map_err(MetadataError::Journal)?
     }
@@ -353,19 +216,20 @@ impl MetadataStore {
         self.local.epoch
     }
 
-    /// Writes the files beside the log that only Kafka asks for (`quorum-state`, `partition.metadata`, epochs, bootstrap
-    /// checkpoint), and a snapshot if the log has grown that far or Kafka would misread it. Best called once the broker answers:
-    /// nothing but a later Kafka needs them. Blocks.
+    /// Writes the auxiliary files that only Kafka needs (`quorum-state`, `partition.metadata`, the
+    /// leader epoch checkpoint, the bootstrap checkpoint), and a snapshot if one is due or Kafka
+    /// would misread the log. Call this after startup, since the broker does not depend on them.
+    /// Blocks.
     pub fn settle(&self) -> Result<(), MetadataError> {
         let mut writer = self.writer.lock();
         if writer.end.is_none() {
-            // Starts and stops make the log grow too.
+            // Startups and shutdowns also grow the log.
             self.snapshot_if_due(&mut writer, &self.image());
         }
         self.settle_with(&writer)
     }
 
-    /// Writes what a clean stop writes and closes the log. Changes after it fail. Blocks.
+    /// Writes the records of a clean shutdown and closes the log. Later changes fail. Blocks.
     pub fn close(&self) -> Result<(), MetadataError> {
         let mut writer = self.writer.lock();
         if let Some(end) = &writer.end {
@@ -374,11 +238,7 @@ impl MetadataStore {
         let image = self.image();
         let now = self.env.clock.wall();
         let mut batches = writer.journal.writer(now);
-        put(
-            &mut batches,
-            self.node.give_up_lead(&image, self.local.epoch),
-            image.metadata_version(),
-        );
+        batches.change(self.node.give_up_lead(&image, self.local.epoch), image.metadata_version());
         let written = writer.journal.append(&batches, now).map_err(|e| Arc::new(e.into()));
         let closed = io::Error::other("the metadata log is closed");
         writer.end = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
@@ -416,12 +276,12 @@ impl MetadataStore {
             self.commit(&mut writer);
         }
         drop(writer);
-        done.get().cloned().expect("whoever has the writer serves all that is queued")?;
+        done.get().cloned().expect("the lock holder commits every queued change")?;
         let result = result.lock().take();
-        Ok(result.expect("a change that is done was planned"))
+        Ok(result.expect("a committed change has a result"))
     }
 
-    /// Writes everything that is queued.
+    /// Writes all queued changes as one group.
     fn commit(&self, writer: &mut Writer) {
         let group = std::mem::take(&mut *self.queue.lock());
         let (plans, done): (Vec<_>, Vec<_>) = group.into_iter().map(|q| (q.plan, q.done)).unzip();
@@ -430,7 +290,7 @@ impl MetadataStore {
             None => self.write(writer, plans).map_err(|error| refused(writer, error)),
         };
         for done in done {
-            // Nobody else sets it.
+            // Only this call sets it, so it cannot already be set.
             let _ = done.set(outcome.clone());
         }
     }
@@ -440,20 +300,22 @@ impl MetadataStore {
         let now = self.env.clock.wall();
         let random = Arc::clone(&self.env.random);
         let directories = self.directories.lock().clone();
-        // Lost if the append fails: they would be spares of an image that is never published.
+        // The spares are dropped if the append fails, because they would belong to an unpublished
+        // image.
         let spares = std::mem::take(&mut writer.spares);
         let builder = ImageBuilder::with_spares(old.as_ref().clone(), spares);
         let mut planner = Planner::new(builder, random, self.local, directories);
         let mut batches = writer.journal.writer(now);
         for plan in plans {
             plan(&mut planner);
-            // A batch of its own, so that a torn write keeps or loses each change whole.
-            put(&mut batches, planner.take_records(), old.metadata_version());
+            // One batch per change, so that a torn write keeps or loses each change as a whole.
+            batches.change(planner.take_records(), old.metadata_version());
         }
         let builder = planner.into_builder();
         let changed = builder.changed_topics();
         let built = builder.finish_with_spares(batches.next_offset());
-        let (new, spares) = built.expect("changes are checked before their records are made");
+        let (new, spares) =
+            built.expect("changes are validated before their records are generated");
         if batches.bytes().is_empty() {
             writer.spares = spares;
             return Ok(());
@@ -481,7 +343,7 @@ impl MetadataStore {
         directories.fulfilled(new);
     }
 
-    /// The changes so far are durable whatever happens here.
+    /// Writes a snapshot if one is due. Earlier changes are durable even if this fails.
     fn snapshot_if_due(&self, writer: &mut Writer, image: &Image) {
         let is_due = writer.journal.bytes_since_snapshot() >= writer.next_snapshot_bytes;
         if !is_due && !writer.journal.misleads_kafka() {
@@ -491,10 +353,10 @@ impl MetadataStore {
         let begun = written.map(|()| writer.journal.begin_after_snapshot());
         match begun {
             Ok(Ok(())) => writer.next_snapshot_bytes = self.snapshot_after_bytes,
-            // The log goes on without a new segment, whose name may not be on disk.
+            // The directory entry of the new segment may not be durable, so appends must stop.
             Ok(Err(error)) if !is_no_room(&error) => writer.end = Some(failed(error)),
             Err(error) | Ok(Err(error)) => {
-                tracing::warn!(%error, "no snapshot of the metadata log; trying again later");
+                tracing::warn!(%error, "failed to write a metadata snapshot; will retry later");
                 writer.next_snapshot_bytes =
                     writer.journal.bytes_since_snapshot() + self.snapshot_after_bytes;
             }
@@ -502,22 +364,11 @@ impl MetadataStore {
     }
 }
 
-/// Adds one change to what will be written. More than fits into a batch takes effect as a metadata transaction.
-pub(super) fn put(batches: &mut BatchWriter, records: Vec<MetadataRecord>, level: i16) {
-    let encode = |record: MetadataRecord| record.at_level(level).encode();
-    let mut values: Vec<Vec<u8>> = records.into_iter().map(encode).collect();
-    if !BatchWriter::fits_one_batch(&values) && transactions_supported(level) {
-        values.insert(0, encode(MetadataRecord::BeginTransaction { name: None }));
-        values.push(encode(MetadataRecord::EndTransaction));
-    }
-    batches.data(&values);
-}
-
-/// What became of changes that could not be written, and of those to come.
+/// Handles a failed append. Anything other than resource exhaustion also fails all later changes.
 fn refused(writer: &mut Writer, error: AppendError) -> Arc<io::Error> {
     match error {
         AppendError::NoRoom(error) => {
-            tracing::error!(%error, "the metadata log has no room to grow: a change is refused");
+            tracing::error!(%error, "cannot append to the metadata log: disk full or out of file descriptors; rejecting the change");
             Arc::new(error)
         }
         AppendError::Failed(error) => {
@@ -529,7 +380,7 @@ fn refused(writer: &mut Writer, error: AppendError) -> Arc<io::Error> {
 }
 
 fn failed(error: io::Error) -> Arc<io::Error> {
-    tracing::error!(%error, "the metadata log failed; no further change is possible");
+    tracing::error!(%error, "failed to write the metadata log; rejecting all metadata changes until restart");
     Arc::new(error)
 }
 

@@ -1,19 +1,20 @@
-//! Batches of the metadata log: magic 2, uncompressed, no producer, all timestamps that of the append.
+//! The record batches of the metadata log: magic 2, uncompressed, without a producer id, and with
+//! the append time as every timestamp.
 //!
-//! A data record has no key, a control record has its type for a key; neither has headers.
+//! A data record has no key, and a control record has its type as the key. Neither has headers.
 
-use super::control::ControlRecord;
 use crate::config::Codec;
 use crate::log::batch::HEADER_LEN;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::record::{Record, RecordDamage, Records};
 use crate::log::scan::StoredBatch;
+use crate::metadata::records::{ControlRecord, MetadataRecord, transactions_supported};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
-/// Most bytes of records in one batch (Kafka's `KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
+/// The maximum bytes of records in one batch (Kafka's `KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 pub const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Batches being put together for one write.
+/// Builds the batches of one write.
 #[derive(Clone, Debug)]
 pub struct BatchWriter {
     epoch: LeaderEpoch,
@@ -22,37 +23,34 @@ pub struct BatchWriter {
     bytes: Vec<u8>,
 }
 
-/// A batch that the metadata log never holds, under a right checksum.
+/// A batch with a valid checksum that cannot occur in a metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedBatch {
-    /// Kafka writes none.
+    /// Kafka never compresses metadata batches.
     #[error("a compressed batch")]
     Compressed,
     /// Fewer records than offsets.
     #[error("a batch without all its records")]
     Gaps,
-    /// A record does not follow the format.
     #[error(transparent)]
     Record(#[from] RecordDamage),
 }
 
 impl BatchWriter {
-    /// The next batch begins at `base`.
+    /// Starts writing at the offset `base`.
     pub fn new(base: Offset, epoch: LeaderEpoch, now: Timestamp) -> Self {
         Self { epoch, now, next: base, bytes: Vec::new() }
     }
 
-    /// Offset that the next record gets.
+    /// Returns the offset of the next record.
     pub fn next_offset(&self) -> Offset {
         self.next
     }
 
-    /// The batches so far.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The batches.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
@@ -65,6 +63,18 @@ impl BatchWriter {
             batch.append(self.now, Some(&key), Some(&value));
         }
         self.close(batch);
+    }
+
+    /// Adds the records of one change, encoded for `metadata.version` `level`. A change too large
+    /// for one batch is wrapped in a metadata transaction.
+    pub(crate) fn change(&mut self, records: Vec<MetadataRecord>, level: i16) {
+        let encode = |record: MetadataRecord| record.at_level(level).encode();
+        let mut values: Vec<Vec<u8>> = records.into_iter().map(encode).collect();
+        if !Self::fits_one_batch(&values) && transactions_supported(level) {
+            values.insert(0, encode(MetadataRecord::BeginTransaction { name: None }));
+            values.push(encode(MetadataRecord::EndTransaction));
+        }
+        self.data(&values);
     }
 
     /// Whether [`BatchWriter::data`] would put these values into one batch.
@@ -110,10 +120,11 @@ enum Kind {
     Data,
 }
 
-/// Most bytes of a record beside its value: length, attributes, deltas, key and value length, header count.
+/// The maximum size of a record excluding its value: length, attributes, deltas, key and value
+/// lengths, header count.
 const RECORD_OVERHEAD: usize = 21;
 
-/// The records of an uncompressed batch, in order.
+/// Parses the records of an uncompressed batch.
 pub fn records<'a>(batch: &StoredBatch<'a>) -> Result<Vec<Record<'a>>, MalformedBatch> {
     let header = batch.header().ok_or(MalformedBatch::Compressed)?;
     if header.codec() != Ok(Codec::None) {
@@ -133,7 +144,8 @@ mod tests {
     use crate::log::test_bytes::from_hex as hex;
     use crate::types::BrokerId;
 
-    /// A LEADER_CHANGE batch that Kafka 4.4.0's dump tool accepts: offset 0, epoch 1, leader 1, voters [1].
+    /// A LEADER_CHANGE batch that Kafka 4.4.0's dump tool accepts: offset 0, epoch 1, leader 1,
+    /// voters [1].
     const LEADER_CHANGE: &str = "00000000000000000000004f00000001021154eaf90020000000000000018bcfe568000000018bcfe56800ffffffffffffffffffffffffffff000000013a0000000800000002260000000000010200000001000200000001000000";
 
     fn writer() -> BatchWriter {
@@ -173,7 +185,7 @@ mod tests {
         for at in HEADER_LEN..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 0x40;
-            // Whatever it is now, reading it ends.
+            // Parsing must terminate without a panic, whatever the result.
             let _ = records(&StoredBatch::first(&changed).unwrap());
         }
         let mut two = bytes.clone();

@@ -1,7 +1,8 @@
-//! Reads what a stopped node left in `__cluster_metadata-0`: the newest snapshot, then the log above it.
+//! Loads `__cluster_metadata-0`: the latest snapshot, then the log after it.
 //!
-//! Nothing is changed on disk here. A torn last append counts as never written (`torn`); any other
-//! damage makes the directory unusable until it is repaired, because acknowledged changes would be lost.
+//! Nothing is changed on disk. A torn last append is treated as never written (see `torn_tail`).
+//! Any other corruption makes the directory unusable until it is repaired, because acknowledged
+//! changes would be lost.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,63 +21,54 @@ use crate::metadata::image::{Image, QuorumState};
 use crate::storage::{CleanShutdown, boot_mark};
 use crate::types::{LeaderEpoch, Offset};
 
-/// How a refusal for damage ends.
+/// The end of every error message about corruption.
 const WAY_OUT: &str = "nothing was changed: restore it from a backup, or run `highwater repair`";
 
-/// Why a metadata log cannot be used.
+/// Why the metadata log cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The disk failed.
     #[error("{} cannot be read: {source}", .path.display())]
-    Io {
-        /// File or directory.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// Files that contradict themselves or this release.
+    Io { path: PathBuf, source: io::Error },
+    /// The files are inconsistent or not supported by this release.
     #[error("{}: {reason}", .path.display())]
     Unusable {
-        /// File or directory.
         path: PathBuf,
-        /// What is wrong and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
 }
 
-/// The last segment, where writing goes on.
+/// The last segment, which receives appends.
 #[derive(Debug)]
 pub struct ActiveSegment {
-    /// Offset of its first record.
     pub base: Offset,
-    /// Its file, open for reading.
+    /// The segment file, open for reading.
     pub file: Arc<dyn File>,
-    /// Bytes of good batches; what follows is to be cut off.
+    /// The length of the valid batches. Anything after them is truncated.
     pub good_bytes: u64,
 }
 
-/// What was found.
+/// The result of loading the metadata log.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The state at the end.
+    /// The state at the end of the log.
     pub image: Image,
-    /// Highest epoch of log, snapshot and `quorum-state`.
+    /// The highest leader epoch in the log, the snapshot and `quorum-state`.
     pub last_epoch: LeaderEpoch,
-    /// Where each epoch of the log began.
+    /// The start offset of each leader epoch in the log.
     pub epochs: Vec<EpochStart>,
-    /// The newest snapshot.
     pub snapshot: Option<SnapshotId>,
     /// `None` if there is no segment, or none that reaches the snapshot.
     pub active: Option<ActiveSegment>,
     /// A metadata transaction was begun and never ended.
     pub transaction_open: bool,
-    /// Bytes of log above the snapshot.
+    /// The size of the log after the snapshot.
     pub bytes_since_snapshot: u64,
-    /// The log above the snapshot says something that Kafka reads otherwise than it was meant.
+    /// The log after the snapshot has a record that Kafka would replay incorrectly.
     pub misleads_kafka: bool,
 }
 
-/// Reads the metadata log in `directory`; a missing or empty one gives the empty image.
+/// Loads the metadata log in `directory`. A missing or empty directory gives an empty image.
 pub fn load(
     files: &dyn FileSystem,
     directory: &Path,
@@ -85,8 +77,8 @@ pub fn load(
     load_names(files, directory, cluster_id, &Names::list(files, directory)?, Ending::Unknown)
 }
 
-/// As [`load`] for a node that is about to continue the log: also holds it to the mark of a clean
-/// stop, and without one reads the disk instead of the page cache.
+/// Like [`load`], for a node that is about to append. Also checks the log against the clean
+/// shutdown marker. Without a marker, reads from disk rather than from the page cache.
 pub(crate) fn load_stopped(
     files: &dyn FileSystem,
     directory: &Path,
@@ -101,8 +93,8 @@ pub(crate) fn load_stopped(
         None => Ending::Unknown,
     };
     if !matches!(ending, Ending::Clean(_)) {
-        // After a failed sync Linux keeps the pages that it could not write, and marks them clean.
-        // Two segments, since the last may be the empty one of a failed roll.
+        // After a failed fsync, Linux keeps the pages that it could not write and marks them clean.
+        // Drop two segments, because the last may be the empty result of a failed roll.
         for base in names.segments.iter().rev().take(2) {
             let path = directory.join(segment(*base));
             let opened = files.open(&path, OpenMode::ReadOnly);
@@ -113,16 +105,16 @@ pub(crate) fn load_stopped(
     load_names(files, directory, cluster_id, &names, ending)
 }
 
-/// How the last run of the node is known to have ended.
+/// What is known about how the previous run ended.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
     Clean(CleanShutdown),
-    /// Without a reboot or a failed sync: no write is missing.
+    /// The process crashed, but there was no reboot or failed fsync, so no write is missing.
     Killed,
     Unknown,
 }
 
-/// The mark in the log directory that holds the metadata log.
+/// Reads the clean shutdown marker of the enclosing log directory.
 pub(super) fn clean_shutdown(
     files: &dyn FileSystem,
     directory: &Path,
@@ -131,7 +123,7 @@ pub(super) fn clean_shutdown(
     Ok(mark.map(|bytes| CleanShutdown::decode(&bytes)))
 }
 
-/// The state of the newest snapshot alone.
+/// Loads only the latest snapshot.
 pub(super) fn load_snapshot(
     files: &dyn FileSystem,
     directory: &Path,
@@ -177,13 +169,13 @@ fn load_names(
     if let Some(Tail { path, bad, damage }) = tail {
         tracing::warn!(
             file = %path.display(), position = bad.bytes.start, damage,
-            "the metadata log has a torn tail; a start truncates it and saves a copy"
+            "the metadata log has a torn tail; startup truncates it and saves a copy"
         );
     }
     Ok(loaded)
 }
 
-/// A clean stop tears nothing, and the log must hold its records.
+/// After a clean shutdown the log has no torn tail and must contain the shutdown records.
 fn refuse_after_clean_stop(
     directory: &Path,
     image: &Image,
@@ -191,11 +183,11 @@ fn refuse_after_clean_stop(
     mark: CleanShutdown,
 ) -> Result<(), LoadError> {
     if let Some(tail) = tail.filter(|tail| !torn::follows_clean_stop(tail, image, mark)) {
-        return Err(damaged(tail, "the node was stopped cleanly"));
+        return Err(damaged(tail, "the node was shut down cleanly"));
     }
     if torn::lacks_clean_stop(image, mark) {
         let reason = format!(
-            "the log ends at offset {}, before the records of the clean stop; {WAY_OUT}",
+            "the log ends at offset {}, before the records of the clean shutdown; {WAY_OUT}",
             image.end_offset
         );
         return Err(LoadError::Unusable { path: directory.to_owned(), reason });
@@ -209,7 +201,7 @@ fn damaged(Tail { path, bad, damage }: &Tail, although: &str) -> LoadError {
     LoadError::Unusable { path: path.clone(), reason }
 }
 
-/// The names that matter.
+/// The segments and snapshots in the directory, in ascending order.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     pub(super) segments: Vec<Offset>,
@@ -242,7 +234,7 @@ impl Names {
 struct LogReader {
     replay: Replay,
     snapshot: Option<SnapshotId>,
-    /// Records below it are in the snapshot already.
+    /// Records below this offset are already in the snapshot.
     snapshot_end: Offset,
     next: Offset,
     last_epoch: LeaderEpoch,
@@ -250,7 +242,7 @@ struct LogReader {
     epochs: Vec<EpochStart>,
     active: Option<ActiveSegment>,
     bytes_since_snapshot: u64,
-    /// What follows the valid batches of the last segment.
+    /// The invalid bytes after the valid batches of the last segment.
     tail: Option<Tail>,
 }
 
@@ -299,7 +291,7 @@ impl LogReader {
         };
         if *first > self.snapshot_end {
             let reason = format!(
-                "the log begins at offset {first} but the newest snapshot ends at {}: the files in between are missing; {WAY_OUT}",
+                "the log starts at offset {first} but the newest snapshot ends at {}: the files in between are missing; {WAY_OUT}",
                 self.snapshot_end
             );
             return Err(LoadError::Unusable { path: directory.to_owned(), reason });
@@ -324,7 +316,7 @@ impl LogReader {
         let file = files.open(path, OpenMode::ReadOnly).map_err(io)?;
         let is_inside = base < self.next || (base == self.next && self.tail.is_some());
         if is_inside && file.len().map_err(io)? == 0 {
-            // A roll failed, and the log went on in the segment before this one.
+            // A roll failed, and appends continued in the previous segment.
             return Ok(());
         }
         if let Some(tail) = &self.tail {
@@ -364,7 +356,9 @@ impl LogReader {
         let epoch = header.partition_leader_epoch;
         if header.base_offset != self.next || epoch < self.last_epoch {
             let found = header.base_offset;
-            return Verdict::Damaged(format!("offset {found} epoch {epoch} does not follow"));
+            return Verdict::Damaged(format!(
+                "offset {found} with epoch {epoch} is out of sequence"
+            ));
         }
         if header.base_offset >= self.snapshot_end {
             if let Err(reason) = snapshot::replay_batch(batch, &mut self.replay) {

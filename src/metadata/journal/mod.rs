@@ -1,17 +1,17 @@
-//! The metadata log on disk, `__cluster_metadata-0`: one appender, snapshots that bound its growth.
+//! The metadata log on disk, `__cluster_metadata-0`. It has a single writer, and snapshots bound
+//! its size.
 //!
 //! | file | content |
 //! |---|---|
-//! | `<base>.log` | batches, see `batches` |
-//! | `<end>-<epoch>.checkpoint` | everything below `end`, see `snapshot` |
+//! | `<base>.log` | record batches; see `batches` |
+//! | `<end>-<epoch>.checkpoint` | a snapshot of everything below `end`; see `snapshot` |
 //! | `quorum-state` | see `quorum_state` |
-//! | `leader-epoch-checkpoint`, `partition.metadata` | as beside any log |
+//! | `leader-epoch-checkpoint`, `partition.metadata` | as in any partition directory |
 //!
-//! Indexes are left out: Kafka rebuilds them, and we read the log from its start. A [`Journal`] belongs to the store that
-//! opened it, one thread at a time.
+//! There are no indexes: Kafka rebuilds them, and Highwater reads the log sequentially. A
+//! [`Journal`] belongs to the store that opened it and is used by one thread at a time.
 
 mod batches;
-mod control;
 mod load;
 mod names;
 pub mod quorum_state;
@@ -26,7 +26,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use batches::BatchWriter;
-pub use control::{ControlRecord, Voter};
 pub(crate) use load::load_stopped;
 pub use load::{ActiveSegment, LoadError, Loaded, load};
 pub use names::SnapshotId;
@@ -34,6 +33,7 @@ pub use snapshot::replay as replay_snapshot;
 
 use self::names::{FileKind, segment};
 use super::image::Image;
+pub use super::records::{ControlRecord, Voter};
 use crate::env::{FileSystem, OpenMode, is_no_room, write_atomically};
 use crate::log::format::leader_epochs::{self, EpochStart};
 use crate::log::format::partition_metadata;
@@ -43,20 +43,22 @@ use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, Uuid};
 /// Topic id of the metadata log.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
-/// A segment that would grow beyond this is closed (Kafka's default of `metadata.log.segment.bytes`).
+/// The segment rolls before it would exceed this size (Kafka's default
+/// `metadata.log.segment.bytes`).
 const SEGMENT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// Room kept free behind the end of the log for changes on a full disk: deleting a topic, which makes room, is one. Given back
-/// by a clean stop.
+/// Space preallocated after the end of the log, so that a topic can still be deleted on a full
+/// disk. A clean shutdown releases it.
 const RESERVED_BYTES: u64 = 256 << 10;
 
-/// Why nothing was appended.
+/// Why an append failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The disk is full, or no further file may be opened: the log is as before, and it may be tried again.
-    #[error("there is no room: {0}")]
+    /// The disk is full or file descriptors are exhausted. The log is unchanged and the append may
+    /// be retried.
+    #[error("disk full or out of file descriptors: {0}")]
     NoRoom(io::Error),
-    /// The journal is of no further use: how much is on disk is unknown.
+    /// The state on disk is unknown, so the journal must not be used again.
     #[error("{0}")]
     Failed(io::Error),
 }
@@ -75,7 +77,7 @@ impl From<AppendError> for io::Error {
     }
 }
 
-/// The log, ready for appends in one epoch.
+/// The metadata log, open for appends in one leader epoch.
 #[derive(Debug)]
 pub struct Journal {
     files: Arc<dyn FileSystem>,
@@ -87,12 +89,13 @@ pub struct Journal {
     last_timestamp: Timestamp,
     bytes_since_snapshot: u64,
     misleads_kafka: bool,
-    /// Where the room ends that is kept free.
+    /// The end of the preallocated space.
     reserved_to: u64,
 }
 
 impl Journal {
-    /// Goes on where `loaded` ends, in `epoch`. Saves and truncates a torn tail, begins the log if there is none.
+    /// Opens the log for appends after `loaded`, in `epoch`. Saves and truncates a torn tail, and
+    /// creates the first segment if there is none.
     pub fn resume(
         files: Arc<dyn FileSystem>,
         directory: PathBuf,
@@ -104,7 +107,7 @@ impl Journal {
             Some(active) => reopen(files.as_ref(), &directory, active)?,
             None => {
                 let active = begin_segment(files.as_ref(), &directory, end)?;
-                // A log that ends below its snapshot is of no use any more, and would leave a gap.
+                // Segments that end below the snapshot are obsolete and would leave a gap.
                 loaded
                     .snapshot
                     .map_or(Ok(()), |id| retire_below(files.as_ref(), &directory, id))?;
@@ -112,8 +115,9 @@ impl Journal {
             }
         };
         if active.good_bytes == 0 {
-            // A segment is named durably before anything is written to it, so this is the only case in which its name may
-            // not be. The log directory first: whoever finds the log must find who it belongs to.
+            // A segment's directory entry is synced before its first write, so only an empty
+            // segment's entry may be unsynced. Sync the log directory first: if the log survives a
+            // crash, `meta.properties` must too.
             directory.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
             files.sync_dir(&directory)?;
         }
@@ -131,12 +135,12 @@ impl Journal {
         })
     }
 
-    /// Batches for the end of the log, stamped with `now`.
+    /// Returns a writer for batches at the end of the log, with the timestamp `now`.
     pub fn writer(&self, now: Timestamp) -> BatchWriter {
         BatchWriter::new(self.end, self.epoch, now)
     }
 
-    /// Appends what a [`Journal::writer`] holds with one write and one sync.
+    /// Appends the batches of a [`Journal::writer`] with one write and one fsync.
     pub fn append(&mut self, batches: &BatchWriter, now: Timestamp) -> Result<(), AppendError> {
         let bytes = batches.bytes();
         let written = self.active.good_bytes;
@@ -155,7 +159,7 @@ impl Journal {
         Ok(())
     }
 
-    /// What was written of what found no room is cut off.
+    /// Writes at the end of the segment, truncating a partial write if the disk is full.
     fn write(&mut self, bytes: &[u8]) -> Result<(), AppendError> {
         let at = self.active.good_bytes;
         let written = self.active.file.write_all_at(bytes, at).map_err(AppendError::of);
@@ -166,12 +170,12 @@ impl Journal {
         written
     }
 
-    /// A sync that fails for lack of space is temporary if the append can be taken back durably:
-    /// nothing then depends on the pages that were not written.
+    /// An fsync that fails with a full disk is retriable if the append can be durably undone,
+    /// because nothing then depends on the unwritten pages.
     fn sync(&mut self) -> Result<(), AppendError> {
         let file = &self.active.file;
         let Err(error) = file.sync() else { return Ok(()) };
-        // If this fails too, the next start drops the pages.
+        // If this fails too, the next startup drops the pages.
         let _ = file.drop_cache();
         let at = self.active.good_bytes;
         if is_no_room(&error) && file.set_len(at).and_then(|()| file.sync()).is_ok() {
@@ -184,17 +188,18 @@ impl Journal {
         Err(AppendError::Failed(error))
     }
 
-    /// Keeps room free for the next changes, as far as there is any. Best called after an append that nobody waits for any more.
+    /// Preallocates space for the next changes, if possible. Best called when no caller waits for
+    /// it.
     pub fn reserve(&mut self) {
         let end = self.active.good_bytes;
         if end + RESERVED_BYTES / 2 > self.reserved_to {
-            // Tried again with the next change.
+            // A failure is retried after the next change.
             let reserved = self.active.file.reserve(end, RESERVED_BYTES);
             self.reserved_to = if reserved.is_ok() { end + RESERVED_BYTES } else { end };
         }
     }
 
-    /// Gives that room back.
+    /// Releases the preallocated space.
     pub fn release(&mut self) -> io::Result<()> {
         if self.reserved_to > self.active.good_bytes {
             self.active.file.set_len(self.active.good_bytes)?;
@@ -203,26 +208,27 @@ impl Journal {
         Ok(())
     }
 
-    /// Bytes that replay would have to read above the newest snapshot.
+    /// Returns the bytes that a replay would read after the latest snapshot.
     pub fn bytes_since_snapshot(&self) -> u64 {
         self.bytes_since_snapshot
     }
 
-    /// A Kafka that replays the log would not come to the state that it stands for: it needs a snapshot. Kafka loses SCRAM
-    /// credentials when the removal of another one is replayed (`log-engine` reference 1.10).
+    /// True if Kafka needs a snapshot to load the correct state. Kafka loses SCRAM credentials when
+    /// it replays the removal of another one.
     pub fn misleads_kafka(&self) -> bool {
         self.misleads_kafka
     }
 
-    /// Writes `image`, which must cover exactly the log so far, as a snapshot. An error changes nothing.
+    /// Writes a snapshot of `image`, which must cover exactly the whole log. An error changes
+    /// nothing.
     pub fn write_snapshot(&mut self, image: &Image, now: Timestamp) -> io::Result<()> {
         assert_eq!(image.end_offset, self.end, "a snapshot covers the whole log");
         let bytes = snapshot::encode(image, self.epoch, self.last_timestamp, now);
         put_snapshot(self.files.as_ref(), &self.directory, self.snapshot_id(), &bytes)
     }
 
-    /// Goes on in a new segment after [`Journal::write_snapshot`] and removes the log that the snapshot stands for. An error
-    /// changes nothing.
+    /// Rolls to a new segment after [`Journal::write_snapshot`] and deletes the files that the
+    /// snapshot covers. An error changes nothing.
     pub fn begin_after_snapshot(&mut self) -> io::Result<()> {
         if self.active.base < self.end {
             self.roll()?;
@@ -231,7 +237,7 @@ impl Journal {
         self.misleads_kafka = false;
         self.epochs = vec![EpochStart { epoch: self.epoch, start: self.end }];
         if let Err(e) = retire_below(self.files.as_ref(), &self.directory, self.snapshot_id()) {
-            tracing::warn!(error = %e, "files below the newest metadata snapshot stay for now");
+            tracing::warn!(error = %e, "failed to delete metadata files below the latest snapshot; will retry after the next snapshot");
         }
         Ok(())
     }
@@ -240,7 +246,7 @@ impl Journal {
         SnapshotId { end: self.end, epoch: self.epoch }
     }
 
-    /// Writes the files beside the log, which only Kafka reads.
+    /// Writes the auxiliary files that only Kafka needs.
     pub fn settle(&self, image: &Image, node_id: BrokerId) -> io::Result<()> {
         let put = |name: &str, bytes: &[u8]| {
             write_atomically(self.files.as_ref(), &self.directory.join(name), bytes)
@@ -251,7 +257,8 @@ impl Journal {
         put(quorum_state::FILE_NAME, &quorum_state::encode(kraft_version, node_id, self.epoch))
     }
 
-    /// Writes the checkpoint at offset 0 that Kafka's formatter leaves in the directory of a dynamic quorum: its voters.
+    /// Writes the checkpoint at offset 0 in which Kafka's formatter stores the voters of a dynamic
+    /// quorum.
     pub fn put_bootstrap_checkpoint(&self, image: &Image, now: Timestamp) -> io::Result<()> {
         let id = SnapshotId { end: Offset::ZERO, epoch: LeaderEpoch::new(0) };
         let path = self.directory.join(id.file_name());
@@ -263,16 +270,16 @@ impl Journal {
         put_snapshot(self.files.as_ref(), &self.directory, id, &bytes)
     }
 
-    /// The log still begins at 0, so a checkpoint at 0 has its place.
+    /// True if the log still starts at offset 0, so that a bootstrap checkpoint applies.
     pub fn begins_at_zero(&self) -> bool {
         self.epochs.first().is_some_and(|first| first.start == Offset::ZERO)
     }
 
-    /// Goes on in a new segment. All of the old one is synced, since every append is.
+    /// Rolls to a new segment. The old one is already synced, because every append is.
     fn roll(&mut self) -> io::Result<()> {
         let next = begin_segment(self.files.as_ref(), &self.directory, self.end)?;
         if let Err(error) = self.files.sync_dir(&self.directory).and_then(|()| self.release()) {
-            // The log goes on in the old segment. Should the empty one stay, loading skips it.
+            // Continue in the old segment. If the empty one cannot be deleted, loading skips it.
             let _ = self.files.remove_file(&self.directory.join(segment(self.end)));
             return Err(error);
         }
@@ -307,13 +314,14 @@ fn reopen(
     if len > active.good_bytes {
         quarantine::save_torn_tail(files, &path, active.good_bytes..len);
         file.set_len(active.good_bytes)?;
-        // Or a power cut could leave batches of the torn append behind those of the next one.
+        // Without this, a power loss could leave batches of the torn append after those of the next
+        // one.
         file.sync()?;
     }
     Ok(ActiveSegment { file, ..active })
 }
 
-/// Removes what a snapshot stands for, the oldest first, so that a crash in between leaves a log without gaps.
+/// Deletes the files that a snapshot covers, oldest first, so that a crash leaves no gap.
 fn retire_below(files: &dyn FileSystem, directory: &Path, id: SnapshotId) -> io::Result<()> {
     let is_retired = |name: &String| match FileKind::parse(name) {
         FileKind::Segment(base) | FileKind::BesideSegment(base) => base < id.end,
@@ -327,7 +335,7 @@ fn retire_below(files: &dyn FileSystem, directory: &Path, id: SnapshotId) -> io:
     retired.iter().try_for_each(|name| files.remove_file(&directory.join(name)))
 }
 
-/// Creates an empty segment; its name is not synced.
+/// Creates an empty segment without syncing the directory.
 fn begin_segment(
     files: &dyn FileSystem,
     directory: &Path,

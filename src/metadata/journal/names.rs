@@ -2,21 +2,19 @@
 
 use crate::types::{LeaderEpoch, Offset};
 
-/// Identity of a snapshot: it holds everything below `end`, the last of it written in `epoch`.
+/// Identifies a snapshot by its exclusive end offset and the leader epoch of its last record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
-    /// Exclusive end.
     pub end: Offset,
-    /// Epoch of the last record in it.
     pub epoch: LeaderEpoch,
 }
 
-/// What a file in the directory is.
+/// The kind of a file in the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// `<base>.log`.
     Segment(Offset),
-    /// `<base>.index`, `.timeindex`, `.txnindex` or `<offset>.snapshot` of the log below or at that offset.
+    /// An index or producer snapshot: `<offset>.index`, `.timeindex`, `.txnindex` or `.snapshot`.
     BesideSegment(Offset),
     /// `<end>-<epoch>.checkpoint`.
     Snapshot(SnapshotId),
@@ -27,7 +25,6 @@ pub enum FileKind {
 }
 
 impl FileKind {
-    /// Reads a name.
     pub fn parse(name: &str) -> Self {
         let leftover = [".part", ".deleted", ".tmp", ".cleaned", ".swap"];
         if leftover.iter().any(|suffix| name.ends_with(suffix)) {

@@ -1,25 +1,25 @@
-//! `quorum-state`: what the node knows of its quorum's leader (Kafka's `FileQuorumStateStore`).
+//! `quorum-state`: the node's view of the quorum's leader (Kafka's `FileQuorumStateStore`).
 //!
-//! One JSON object. Version 0 belongs to a static quorum (`kraft.version` 0) and names its voters, version 1 to a dynamic
-//! one. What matters to a node that is the only voter: it must never lead in an epoch again.
+//! It is one JSON object. Version 0 is for a static quorum (`kraft.version` 0) and lists the
+//! voters; version 1 is for a dynamic quorum. A single voter needs it only to never reuse a leader
+//! epoch.
 
 use serde_json::Value;
 
 use crate::types::{BrokerId, LeaderEpoch, Uuid};
 
-/// Name of the file.
 pub const FILE_NAME: &str = "quorum-state";
 
-/// What the file says that matters here.
+/// The fields of the file that Highwater uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumFile {
-    /// The newest epoch that the node knows of.
+    /// The latest leader epoch known to the node.
     pub epoch: LeaderEpoch,
     /// Voters of a static quorum.
     pub voters: Vec<BrokerId>,
 }
 
-/// Reads the file; `None` if it cannot be read.
+/// Parses the file. Returns `None` if it is malformed.
 pub fn decode(bytes: &[u8]) -> Option<QuorumFile> {
     let json: Value = serde_json::from_slice(bytes).ok()?;
     let number = |json: &Value, key| i32::try_from(json.get(key)?.as_i64()?).ok();
@@ -36,7 +36,7 @@ pub fn decode(bytes: &[u8]) -> Option<QuorumFile> {
     Some(QuorumFile { epoch: LeaderEpoch::new(epoch), voters })
 }
 
-/// The file of a leader that voted for nobody, as Kafka writes it.
+/// Encodes the state of a leader without a recorded vote, as Kafka writes it.
 pub fn encode(kraft_version: i16, leader: BrokerId, epoch: LeaderEpoch) -> Vec<u8> {
     let text = if kraft_version == 0 {
         format!(

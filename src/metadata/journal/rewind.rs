@@ -1,9 +1,9 @@
-//! Takes a metadata log back to an earlier point in time, in a directory that no node runs on.
+//! Rewinds the metadata log of a stopped node to an earlier point in time.
 //!
-//! Batches say when they were appended, and the log has one appender, so the point is the offset of the first batch from after
-//! it. What lies behind goes: batches, later segments, later snapshots. The oldest state that the log still tells is that of its
-//! beginning, or of its oldest snapshot. A transaction of the metadata that is open there ends as after a crash: the next
-//! start aborts it.
+//! Batches carry their append time and the log has one writer, so the truncation offset is that of
+//! the first batch appended after the point. Later batches, segments and snapshots are removed. The
+//! log cannot be rewound past its first record or its oldest snapshot. A metadata transaction that
+//! is open at the point is aborted by the next startup, as after a crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,62 +11,55 @@ use std::path::{Path, PathBuf};
 
 use super::BatchWriter;
 use super::batches;
-use super::control::ControlRecord;
 use super::load::{LoadError, Loaded, load};
 use super::names::{FileKind, SnapshotId, segment};
 use super::walk::{Verdict, WalkError, walk};
 use crate::env::{FileSystem, OpenMode};
 use crate::log::scan::{StoredBatch, scan};
 use crate::metadata::image::Image;
-use crate::metadata::records::{MetadataRecord, ProducerIds, Versioned};
+use crate::metadata::records::{ControlRecord, MetadataRecord, ProducerIds, Versioned};
 use crate::types::{BrokerId, LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
 
-/// Why a log is not taken back.
+/// Why the log cannot be rewound.
 #[derive(Debug, thiserror::Error)]
 pub enum RewindError {
-    /// It cannot be read, before or after.
+    /// Loading the log failed, before or after truncation.
     #[error(transparent)]
     Load(#[from] LoadError),
-    /// The state of that time is not in it any more.
-    #[error("the metadata log tells nothing from before {from:?}")]
+    /// The log no longer contains the state at that time.
+    #[error("the metadata log has no history before {from:?}")]
     TooEarly {
-        /// The first moment that it tells.
+        /// The earliest time to which it can be rewound.
         from: Timestamp,
     },
-    /// The clock went back over the point, so that it names two moments.
+    /// The clock was set back across the point, which makes the point ambiguous.
     #[error("the clock of the node was set back from {before:?} to {after:?}")]
     ClockSetBack {
-        /// What it showed.
+        /// The time before the clock was set back.
         before: Timestamp,
-        /// What it was set to.
+        /// The time after it was set back.
         after: Timestamp,
     },
-    /// The disk failed.
     #[error("{}: {source}", .path.display())]
-    Io {
-        /// Which file.
-        path: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
-/// A log that was taken back.
+/// The result of a rewind.
 #[derive(Debug)]
 pub struct Rewound {
-    /// The state of the point.
+    /// The state at the point in time.
     pub image: Image,
-    /// The state that the log ended with before.
+    /// The state before the rewind.
     pub latest: Image,
-    /// When topics were deleted after the point.
+    /// The deletion times of the topics deleted after the point.
     pub removed: BTreeMap<TopicId, Timestamp>,
 }
 
-/// A clock that is set back by less is one that is being adjusted.
+/// A smaller backward step is treated as an ordinary clock adjustment.
 pub const CLOCK_TOLERANCE_MS: i64 = 1_000;
 
-/// Leaves out what was appended after `at`. Producer ids that were given out since stay given out. Everything is synced but the
-/// names in `directory`. Blocks.
+/// Removes what was appended after `at`. Producer ids allocated since then stay allocated. Syncs
+/// everything except `directory` itself. Blocks.
 pub fn rewind(
     files: &dyn FileSystem,
     directory: &Path,
@@ -98,10 +91,10 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
     move |source| RewindError::Io { path: path.to_owned(), source }
 }
 
-/// What there is, in order.
+/// The segments and snapshots in the directory, in ascending order.
 struct Found {
     segments: Vec<Offset>,
-    /// With the time of the last record in each.
+    /// Each with the timestamp of its last record.
     snapshots: Vec<(SnapshotId, Timestamp)>,
 }
 
@@ -124,10 +117,10 @@ impl Found {
         Ok(found)
     }
 
-    /// The state at `cut` must follow from a snapshot, or from the first record of all.
+    /// The state at `truncation_offset` must be reachable from a snapshot or from offset 0.
     fn refuse_uncovered(&self, cut: Offset, point: &Point) -> Result<(), RewindError> {
         let begins_at_zero = self.segments.first() == Some(&Offset::ZERO);
-        // One at 0 has the voters and nothing else.
+        // A snapshot at offset 0 contains only the voters.
         let mut told = self.snapshots.iter().filter(|(id, _)| id.end > Offset::ZERO);
         let is_base = |(id, time): &(SnapshotId, Timestamp)| id.end <= cut && *time <= point.at;
         if (begins_at_zero && cut > Offset::ZERO) || told.clone().any(is_base) {
@@ -139,7 +132,7 @@ impl Found {
     }
 }
 
-/// The time in the header of a snapshot; `NONE` if it has none.
+/// Returns the timestamp in a snapshot's header, or `NONE` if it has no header.
 fn last_time(snapshot: &[u8]) -> Timestamp {
     let first = scan(snapshot).next().and_then(|(_, batch)| {
         let records = batches::records(&batch).ok()?;
@@ -154,7 +147,7 @@ fn last_time(snapshot: &[u8]) -> Timestamp {
     }
 }
 
-/// Where the first batch from after the point begins.
+/// The location of the first batch appended after the point in time.
 #[derive(Clone, Copy, Debug)]
 struct Cut {
     segment: Offset,
@@ -165,7 +158,7 @@ struct Cut {
 
 struct Point {
     at: Timestamp,
-    /// Of the first batch.
+    /// The timestamp of the first batch.
     first: Option<Timestamp>,
     cut: Option<Cut>,
     removed: BTreeMap<TopicId, Timestamp>,
@@ -213,7 +206,7 @@ impl Point {
             }
             Some(_) => {}
         }
-        // What cannot be read was loaded nevertheless, so it is nothing that matters here.
+        // The log has already been loaded, so a record that does not decode here is irrelevant.
         for record in batches::records(batch).unwrap_or_default() {
             let read = record.value.and_then(|value| Versioned::decode(value).ok());
             if let Some(Versioned { record: MetadataRecord::RemoveTopic(id), .. }) = read {
@@ -225,7 +218,7 @@ impl Point {
 }
 
 impl Cut {
-    /// The newest goes first, so that a crash in between leaves a log without gaps.
+    /// Deletes the newest files first, so that a crash leaves no gap.
     fn apply(self, files: &dyn FileSystem, directory: &Path, found: &Found) -> io::Result<()> {
         for (id, _) in found.snapshots.iter().rev().filter(|(id, _)| id.end > self.offset) {
             files.remove_file(&directory.join(id.file_name()))?;
@@ -239,8 +232,8 @@ impl Cut {
     }
 }
 
-/// Appends what the next block of producer ids begins with: ids of producers whose records were left out, or that still live,
-/// are given to nobody else.
+/// Appends a record that restores the next producer id, so that the ids of removed records and of
+/// live producers are not reused.
 fn keep_given(
     files: &dyn FileSystem,
     directory: &Path,

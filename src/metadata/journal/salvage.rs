@@ -1,14 +1,13 @@
-//! Repairs a damaged metadata log for `highwater repair`: replays what is still valid, writes the
-//! result as a snapshot at the end of the log, and moves the old files away.
+//! Repairs a corrupt metadata log for `highwater repair`: replays the valid records, writes the
+//! result as a snapshot at the end of the log, and quarantines the old files.
 //!
-//! The snapshot is durable before anything is moved, so after a crash the log either loads or is
-//! still refused, and the same command finishes the repair.
+//! The snapshot is durable before any file is moved. After a crash the log therefore either loads
+//! or is still rejected, and running the command again finishes the repair.
 
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::control::ControlRecord;
 use super::load::{LoadError, Names, clean_shutdown, load_snapshot};
 use super::names::{SnapshotId, segment};
 use super::torn::lacks_clean_stop;
@@ -19,30 +18,30 @@ use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::scan::StoredBatch;
 use crate::log::scan::resync::{BadRange, examine};
 use crate::metadata::apply::{ApplyError, ImageBuilder};
-use crate::metadata::changes::PRODUCER_ID_BLOCK;
 use crate::metadata::image::Image;
-use crate::metadata::records::{MetadataRecord, Versioned};
+use crate::metadata::records::{ControlRecord, MetadataRecord, PRODUCER_ID_BLOCK, Versioned};
 use crate::storage::{CleanShutdown, quarantine};
 use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicName};
 
-/// No record is smaller. Bounds the offsets in a damaged tail that has no readable header.
+/// The minimum record size, which bounds the number of offsets in a corrupt tail without a readable
+/// header.
 const RECORD_BYTES_MIN: u64 = 10;
-/// Assumed to be lost where nothing tells.
+/// The number of records assumed lost when the real number is unknown.
 const UNKNOWN_RECORDS: i64 = 10_000;
 
-/// What becomes of the valid records behind the first loss.
+/// What to do with the valid records after the first loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LaterRecords {
     Keep,
     Discard,
 }
 
-/// What can be saved of a metadata log.
+/// The recoverable state of a metadata log.
 #[derive(Debug)]
 pub(crate) struct Salvage {
-    /// Each damaged or missing stretch, in words.
+    /// A description of each corrupt or missing range.
     pub(crate) findings: Vec<String>,
-    /// The offsets whose records are given up. At the end of the log the range is an upper bound.
+    /// The offsets whose records are lost. At the end of the log the range is an upper bound.
     pub(crate) lost: Vec<Range<Offset>>,
     /// Valid records that refer to something whose creation is lost.
     pub(crate) orphaned_records: usize,
@@ -96,7 +95,7 @@ impl Salvage {
         put_snapshot(files, directory, id, &snapshot::encode(&self.image, id.epoch, now, now))?;
         let segments = self.names.segments.iter().map(|base| segment(*base));
         let snapshots = self.names.snapshots.iter().filter(|old| **old != id);
-        // The log no longer ends with the records of that stop.
+        // The log will no longer end with the records of that shutdown.
         files.remove_if_there(&directory.with_file_name(CleanShutdown::FILE_NAME))?;
         directory.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
         let mut saved = Vec::new();
@@ -116,7 +115,7 @@ struct Reader {
     snapshot_end: Offset,
     next: Offset,
     epoch: LeaderEpoch,
-    /// Of the last batch, whether plausible or not.
+    /// The epoch of the last batch, even if it is implausible.
     previous_epoch: LeaderEpoch,
     /// The records of the metadata transaction that is open.
     transaction: Option<Vec<MetadataRecord>>,
@@ -158,7 +157,7 @@ impl Reader {
         }
     }
 
-    /// An intact batch with its header corrected.
+    /// Reads an intact batch and corrects its header.
     fn restore(&self, file: &dyn File, bad: &BadRange, header: BatchHeader) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; header.size()];
         file.read_at(&mut bytes, bad.bytes.start)?;
@@ -167,7 +166,7 @@ impl Reader {
         Ok(bytes)
     }
 
-    /// Where a damaged tail has ended at most.
+    /// Returns an upper bound for the end offset of a corrupt tail.
     fn end_of(&self, bad: &BadRange) -> Offset {
         let most = ((bad.bytes.end - bad.bytes.start) / RECORD_BYTES_MIN).max(1) as i64;
         let confirmed =
@@ -185,7 +184,8 @@ impl Reader {
         };
         let epoch = header.partition_leader_epoch;
         self.note_falling_epoch(epoch);
-        // Every start writes the epoch to `quorum-state` soon, so a batch is at most a few ahead.
+        // Every startup soon writes its epoch to `quorum-state`, so a batch is at most a few epochs
+        // ahead.
         if epoch.get() <= self.epoch.get().saturating_add(1024) {
             self.epoch = self.epoch.max(epoch);
         }
@@ -238,7 +238,7 @@ impl Reader {
 
     fn apply(&mut self, record: &MetadataRecord) {
         let is_applicable = match record {
-            // If the name is taken, the deletion of its earlier topic was lost.
+            // If the name is in use, the record that deleted the earlier topic was lost.
             MetadataRecord::Topic(topic) => TopicName::new(&topic.name)
                 .ok()
                 .and_then(|name| self.builder.topic_id(&name))
@@ -250,13 +250,13 @@ impl Reader {
             }
             _ => true,
         };
-        // A record that refers to something unknown is refused before it changes anything.
+        // A record that refers to something unknown is rejected before it changes anything.
         if !is_applicable || self.builder.apply(record).is_err() {
             self.orphaned_records += 1;
         }
     }
 
-    /// A log that was shortened to the end of a batch does not tell how much it has lost.
+    /// Detects a log truncated at a batch boundary, where the number of lost records is unknown.
     fn missing_before_stop(&mut self, mark: CleanShutdown) {
         if self.findings.is_empty() && lacks_clean_stop(self.builder.image_but_topics(), mark) {
             let next = self.next;
@@ -278,7 +278,7 @@ impl Reader {
         let lost = self.next.max(self.snapshot_end)..offset;
         if !lost.is_empty() {
             self.lost.push(lost);
-            // Its end may be lost, and it must not swallow everything that follows.
+            // The end of an open transaction may be lost, and it must not absorb all later records.
             if self.later == LaterRecords::Keep {
                 self.commit();
             }
@@ -302,8 +302,8 @@ impl Reader {
     }
 }
 
-/// Each lost record may have raised a leader epoch or given out a block of producer ids. Neither
-/// may be used a second time.
+/// Each lost record may have bumped a leader epoch or allocated a block of producer ids. Skips past
+/// both, since neither may be reused.
 fn skip_ahead(mut image: Image, lost_records: i64) -> Result<Image, ApplyError> {
     let ids = lost_records.saturating_mul(PRODUCER_ID_BLOCK);
     image.next_producer_id = ProducerId::new(image.next_producer_id.get().saturating_add(ids));

@@ -1,21 +1,21 @@
 //! Snapshots of the metadata log, and `bootstrap.checkpoint`, which has the same layout.
 //!
-//! Batches with offsets from 0 and the epoch of the snapshot: first a control batch with the snapshot header (and version
-//! and voters of a dynamic quorum), then data batches, last a control batch with the snapshot footer. A file without its
-//! footer is not complete. Kafka: `RecordsSnapshotWriter`, `MetadataImage.write`.
+//! A snapshot consists of batches with offsets from 0 and the snapshot's epoch: a control batch
+//! with the header (and the version and voters of a dynamic quorum), data batches, and a control
+//! batch with the footer. A file without a footer is incomplete. See Kafka's
+//! `RecordsSnapshotWriter` and `MetadataImage.write`.
 
 use super::batches::{self, BatchWriter};
-use super::control::ControlRecord;
 use crate::log::scan::{ScanEnd, StoredBatch, scan};
 use crate::metadata::apply::Replay;
-use crate::metadata::image::{Image, METADATA_VERSION, PartitionState, Topic};
+use crate::metadata::image::{Image, PartitionState, Topic};
 use crate::metadata::records::{
-    ConfigRecord, FeatureLevel, MetadataRecord, OpaqueKey, PartitionRecord, ProducerIds,
-    TopicRecord, Versioned,
+    ConfigRecord, ControlRecord, FeatureLevel, METADATA_VERSION, MetadataRecord, OpaqueKey,
+    PartitionRecord, ProducerIds, TopicRecord, Versioned,
 };
 use crate::types::{BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 
-/// The snapshot of an image whose last record was written in `epoch` at `last_timestamp`.
+/// Encodes the snapshot of an image whose last record was written in `epoch` at `last_timestamp`.
 pub fn encode(
     image: &Image,
     epoch: LeaderEpoch,
@@ -36,7 +36,7 @@ pub fn encode(
     writer.into_bytes()
 }
 
-/// Replays a snapshot; the text says what is wrong with it.
+/// Replays a snapshot. The error describes why it is invalid.
 pub fn replay(bytes: &[u8], replay: &mut Replay) -> Result<(), String> {
     let mut expected = Offset::ZERO;
     let mut complete = false;
@@ -45,18 +45,18 @@ pub fn replay(bytes: &[u8], replay: &mut Replay) -> Result<(), String> {
         let header = batch.header().ok_or_else(|| format!("no batch at byte {position}"))?;
         batch.verify().map_err(|e| format!("at byte {position}: {e}"))?;
         if complete || header.base_offset != expected {
-            return Err(format!("the batch at byte {position} does not belong there"));
+            return Err(format!("the batch at byte {position} is out of sequence"));
         }
         complete = replay_batch(&batch, replay)?;
         expected = header.last_offset().plus(1);
     }
     match batches.ending() {
         Some(ScanEnd::Exhausted) if complete => Ok(()),
-        _ => Err(format!("it is not complete: it ends at byte {}", batches.position())),
+        _ => Err(format!("the snapshot is incomplete: it ends at byte {}", batches.position())),
     }
 }
 
-/// Replays one batch of log or snapshot; true for the footer of a snapshot.
+/// Replays one batch of a log or snapshot. Returns true if it is a snapshot footer.
 pub fn replay_batch(batch: &StoredBatch<'_>, replay: &mut Replay) -> Result<bool, String> {
     let is_control = batch.header().is_some_and(|header| header.is_control());
     let mut footer = false;
@@ -75,7 +75,7 @@ pub fn replay_batch(batch: &StoredBatch<'_>, replay: &mut Replay) -> Result<bool
     Ok(footer)
 }
 
-/// The records that add up to `image`, in Kafka's order.
+/// Returns the records that reproduce `image`, in Kafka's order.
 pub fn records_of(image: &Image) -> Vec<Versioned> {
     let mut out = Vec::new();
     let level = image.metadata_version();
@@ -101,7 +101,7 @@ pub fn records_of(image: &Image) -> Vec<Versioned> {
     out
 }
 
-/// `metadata.version` first: it says how the rest is to be read.
+/// `metadata.version` comes first, because it determines how the other records are read.
 fn features(image: &Image, put: &mut impl FnMut(MetadataRecord)) {
     let record =
         |(name, level): (&String, &i16)| FeatureLevel { name: name.clone(), level: *level };
@@ -144,7 +144,7 @@ fn configs(image: &Image, put: &mut impl FnMut(MetadataRecord)) {
 
 fn kept(image: &Image, put: &mut impl FnMut(MetadataRecord), which: impl Fn(&OpaqueKey) -> bool) {
     for (_, value) in image.opaque.iter().filter(|(key, _)| which(key)) {
-        // The image keeps only values that were decoded once.
+        // The image only holds values that have been decoded before.
         if let Ok(record) = Versioned::decode(value) {
             put(record.record);
         }

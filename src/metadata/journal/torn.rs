@@ -1,7 +1,8 @@
-//! Tells the torn tail of the metadata log from damage (`docs/decisions/14-damaged-logs.md`).
+//! Distinguishes a torn tail of the metadata log from corruption
+//! (`docs/decisions/14-damaged-logs.md`).
 //!
 //! Every append is synced before the next begins, so only the last one can be torn. It may consist
-//! of several batches, which share their timestamp and leader epoch.
+//! of several batches, which share a timestamp and a leader epoch.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,13 +19,13 @@ use crate::storage::CleanShutdown;
 pub(super) struct Tail {
     pub(super) path: PathBuf,
     pub(super) bad: BadRange,
-    /// What is wrong with them.
+    /// Describes why they are invalid.
     pub(super) damage: String,
 }
 
-/// True if everything from `bad` on can be what a crash has left of one append. Blocks.
+/// True if everything from `bad` onward could be the remains of one interrupted append. Blocks.
 pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool> {
-    // A header is whole unless it reaches into the next sector.
+    // A header cannot be torn unless it crosses a sector boundary.
     let is_header_whole = bad.bytes.start % 512 + HEADER_LEN as u64 <= 512;
     let stamp = |header: BatchHeader| (header.max_timestamp, header.partition_leader_epoch);
     let mut append = bad.header.filter(|_| is_header_whole).map(stamp);
@@ -51,8 +52,8 @@ pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool
     Ok(true)
 }
 
-/// True if `tail` is no batch, and `image`, which ends before it, has the shutdown that `mark`
-/// tells of: then it was added later, and nothing is lost with it.
+/// True if `tail` is not a batch and `image`, which ends before it, contains the shutdown that
+/// `marker` records. The bytes were then added later, and dropping them loses nothing.
 pub(super) fn follows_clean_stop(tail: &Tail, image: &Image, mark: CleanShutdown) -> bool {
     let has_stopped = image.brokers.values().any(|broker| {
         Some(broker.broker_epoch) == mark.broker_epoch
@@ -62,7 +63,7 @@ pub(super) fn follows_clean_stop(tail: &Tail, image: &Image, mark: CleanShutdown
     has_stopped && tail.bad.header.is_none() && !tail.bad.hides_valid_data()
 }
 
-/// True if the log has lost its end: Highwater fences its registration before it writes `mark`.
+/// True if the log has lost its end. Highwater fences its registration before it writes `marker`;
 /// Kafka does not always.
 pub(super) fn lacks_clean_stop(image: &Image, mark: CleanShutdown) -> bool {
     let Some(epoch) = mark.broker_epoch else { return false };

@@ -1,4 +1,4 @@
-//! Walks over the batches of a file, a chunk at a time, and stops at the first that is not as it was written.
+//! Visits the batches of a file in chunks, stopping at the first corrupt one.
 
 use std::io;
 
@@ -7,36 +7,33 @@ use crate::log::scan::{ScanEnd, StoredBatch, scan};
 
 const CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// What a visitor makes of a batch.
+/// A visitor's result for one batch.
 pub enum Verdict<E> {
-    /// As it should be.
     Good,
-    /// Not as it was written; the walk ends before it.
+    /// The batch is corrupt, and the walk ends before it.
     Damaged(String),
-    /// The walk cannot go on.
+    /// The walk fails with this error.
     Fatal(E),
 }
 
-/// How a walk ended.
+/// The result of a walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Walked {
-    /// Bytes of good batches from the start of the file.
+    /// The length of the valid batches from the start of the file.
     pub good_bytes: u64,
-    /// Bytes of the file.
     pub file_bytes: u64,
-    /// What follows the good batches, if anything does.
+    /// Describes the invalid bytes after them, if there are any.
     pub damage: Option<String>,
 }
 
-/// A walk that could not be finished.
+/// Why a walk failed.
 pub enum WalkError<E> {
-    /// The disk failed.
     Io(io::Error),
-    /// The visitor gave up.
+    /// The visitor returned [`Verdict::Fatal`].
     Fatal(E),
 }
 
-/// Shows every whole batch of `file` to `visit`, in order.
+/// Calls `visit` for every complete batch of `file`, in order.
 pub fn walk<E>(
     file: &dyn File,
     visit: impl FnMut(&StoredBatch<'_>) -> Verdict<E>,
@@ -44,7 +41,7 @@ pub fn walk<E>(
     walk_from(file, 0, visit)
 }
 
-/// As [`walk`] from `position`, where a batch must begin.
+/// Like [`walk`], starting at `position`, which must be a batch boundary.
 pub fn walk_from<E>(
     file: &dyn File,
     position: u64,
@@ -73,7 +70,7 @@ pub fn walk_from<E>(
                 wanted = wanted.max(needed as u64);
             }
             Some(ScanEnd::Partial(_)) => {
-                return ended(good_bytes, Some("the last batch is cut off".to_owned()));
+                return ended(good_bytes, Some("the last batch is truncated".to_owned()));
             }
             Some(ScanEnd::Corrupt(e)) => return ended(good_bytes, Some(e.to_string())),
             Some(ScanEnd::Exhausted) | None => {}

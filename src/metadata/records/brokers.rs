@@ -1,11 +1,10 @@
-//! Brokers: `RegisterBrokerRecord` and what changes a registration.
+//! `RegisterBrokerRecord` and the records that change a registration.
 
 use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{BrokerId, DirectoryId, Uuid};
 
-/// A broker registers; its epoch is the offset of this record.
+/// Registers a broker. Its broker epoch is the offset of this record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct RegisterBroker {
     pub broker_id: BrokerId,
     pub is_migrating_zk_broker: bool,
@@ -21,39 +20,35 @@ pub struct RegisterBroker {
 }
 
 impl RegisterBroker {
-    /// Kafka names every feature level that it supports; Highwater only those that are in force.
+    /// Kafka registers every feature level that it supports, and Highwater only the finalized ones.
     pub(crate) fn is_by_highwater(&self) -> bool {
         let range = |name: &str| self.features.iter().find(|feature| feature.name == name);
         range("kraft.version").is_none()
-            && range(crate::metadata::METADATA_VERSION).is_some_and(|version| version.min > 1)
+            && range(super::versions::METADATA_VERSION).is_some_and(|version| version.min > 1)
     }
 }
 
-/// An address that clients may be told.
+/// An advertised listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// Name of the listener.
     pub name: String,
-    /// Advertised host.
     pub host: String,
-    /// Advertised port.
     pub port: u16,
     /// 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
 }
 
-/// Levels of a feature that a broker can serve.
+/// The range of levels of a feature that a broker supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct SupportedFeature {
     pub name: String,
     pub min: i16,
     pub max: i16,
 }
 
-/// A broker leaves for good.
+/// Permanently removes a broker's registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct UnregisterBroker {
     pub broker_id: BrokerId,
     pub broker_epoch: i64,
@@ -61,21 +56,19 @@ pub struct UnregisterBroker {
 
 /// `FenceBrokerRecord` and `UnfenceBrokerRecord`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct FencedChange {
     pub broker_id: BrokerId,
     pub broker_epoch: i64,
     pub fenced: bool,
 }
 
-/// Some fields of a registration change.
+/// Changes some fields of a registration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct BrokerRegistrationChange {
     pub broker_id: BrokerId,
     pub broker_epoch: i64,
     pub fenced: Option<bool>,
-    /// Kafka never takes it back but by a new registration.
+    /// Only a new registration resets this.
     pub in_controlled_shutdown: bool,
     pub log_dirs: Vec<DirectoryId>,
     pub cordoned_log_dirs: Option<Vec<DirectoryId>>,

@@ -1,11 +1,12 @@
 //! Kafka's metadata records (`metadata/src/main/resources/common/metadata/*.json`).
 //!
-//! A record's value in the metadata log is a frame: unsigned varint 1, unsigned varint type, unsigned varint version, then
-//! the body in the flexible encoding of [`wire`]. Records that the image understands have a struct; the others (ACLs,
-//! credentials, quotas, tokens, controllers) are kept as the bytes they are, under the key that a later one replaces them
-//! by, so that a snapshot loses nothing.
+//! A record's value is a frame of three unsigned varints (frame version 1, type, version) followed
+//! by the body in the flexible encoding. Records that the image interprets have a struct. The
+//! others (ACLs, credentials, quotas, tokens, controllers) are preserved as bytes under their
+//! replacement key, so that a snapshot loses nothing.
 
 mod brokers;
+mod control;
 mod opaque;
 mod topics;
 mod versions;
@@ -14,8 +15,10 @@ pub use brokers::{
     BrokerRegistrationChange, Endpoint, FencedChange, RegisterBroker, SupportedFeature,
     UnregisterBroker,
 };
+pub use control::{ControlRecord, Voter};
 pub use opaque::{OpaqueChange, OpaqueKey};
 pub use topics::{PartitionChange, PartitionRecord, TopicRecord};
+pub use versions::METADATA_VERSION;
 pub use versions::{
     FORMAT_LEVEL, OLDEST_LEVEL, directories_supported, newest_level_of, transactions_supported,
 };
@@ -24,6 +27,9 @@ pub use versions::{
 pub use super::compat::wire;
 use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{BrokerId, ProducerId, TopicId};
+
+/// The number of producer ids allocated at a time, as in Kafka.
+pub(crate) const PRODUCER_ID_BLOCK: i64 = 1000;
 
 const FRAME_VERSION: u32 = 1;
 
@@ -42,7 +48,7 @@ pub enum MetadataRecord {
     Config(ConfigRecord),
     /// Type 5.
     PartitionChange(PartitionChange),
-    /// Types 7 and 8, written before Kafka 3.3; read as their successor.
+    /// Types 7 and 8, written before Kafka 3.3 and superseded by type 17.
     Fence(FencedChange),
     /// Type 9.
     RemoveTopic(TopicId),
@@ -54,24 +60,15 @@ pub enum MetadataRecord {
     BrokerRegistrationChange(BrokerRegistrationChange),
     /// Type 20.
     NoOp,
-    /// Type 23: what follows takes effect at its end.
-    BeginTransaction {
-        /// For people.
-        name: Option<String>,
-    },
+    /// Type 23: the following records take effect at the end of the transaction.
+    BeginTransaction { name: Option<String> },
     /// Type 24.
     EndTransaction,
-    /// Type 25: what was begun never happened.
-    AbortTransaction {
-        /// For people.
-        reason: Option<String>,
-    },
+    /// Type 25: discards the open transaction.
+    AbortTransaction { reason: Option<String> },
     /// Type 28; the empty name means all topics.
-    ClearElr {
-        /// Name of the topic.
-        topic: String,
-    },
-    /// Everything else: kept, not understood.
+    ClearElr { topic: String },
+    /// Any other type, which is preserved but not interpreted.
     Opaque(OpaqueChange),
 }
 
@@ -80,71 +77,55 @@ pub enum MetadataRecord {
 pub struct ConfigRecord {
     /// 2 topic, 4 broker, 16 client metrics, 32 group.
     pub resource_type: i8,
-    /// Its name, empty for the default of all brokers.
+    /// Empty for the cluster-wide default.
     pub resource_name: String,
-    /// Key.
     pub name: String,
     /// New value.
     pub value: Option<String>,
 }
 
-/// Finalizes a feature; level 0 takes it away.
+/// Finalizes a feature level. Level 0 removes the feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct FeatureLevel {
     pub name: String,
     pub level: i16,
 }
 
-/// Marks producer ids below `next_producer_id` as taken.
+/// Marks the producer ids below `next_producer_id` as allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct ProducerIds {
     pub broker_id: BrokerId,
     pub broker_epoch: i64,
     pub next_producer_id: ProducerId,
 }
 
-/// A record with the version of its schema that it was or is to be written in.
+/// A record together with its schema version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Versioned {
-    /// Version of the body.
     pub version: u32,
-    /// The record.
     pub record: MetadataRecord,
 }
 
-/// A value is no metadata record that this release knows.
+/// A value that this release cannot decode as a metadata record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The frame is of another version than 1.
+    /// The frame version is not 1.
     #[error("frame version {0} is unknown")]
     Frame(u32),
-    /// A type or version of a later Kafka.
+    /// A record type or version of a newer Kafka.
     #[error("record type {kind} version {version} is unknown, a newer Kafka wrote it")]
-    Unknown {
-        /// Its number.
-        kind: u32,
-        /// Version of its schema.
-        version: u32,
-    },
-    /// The body does not follow the schema.
+    Unknown { kind: u32, version: u32 },
+    /// The body does not match the schema.
     #[error("a record of type {kind} version {version} is malformed: {source}")]
-    Malformed {
-        /// Its number.
-        kind: u32,
-        /// Version of its schema.
-        version: u32,
-        /// How.
-        source: WireError,
-    },
-    /// Bytes behind the body.
+    Malformed { kind: u32, version: u32, source: WireError },
+    /// There are bytes after the body.
     #[error("{0} bytes follow a record")]
     Trailing(usize),
 }
 
 impl Versioned {
-    /// Reads the value of a record of the metadata log. Never panics; allocates no more than a small multiple of `value`.
+    /// Decodes a record value. Never panics, and allocates at most a small multiple of the size of
+    /// `value`.
     pub fn decode(value: &[u8]) -> Result<Self, RecordError> {
         let mut reader = StructReader::new(value);
         let mut header = || reader.unsigned_varint();
@@ -167,7 +148,7 @@ impl Versioned {
         }
     }
 
-    /// The value of a record of the metadata log.
+    /// Encodes the record value.
     pub fn encode(&self) -> Vec<u8> {
         if let MetadataRecord::Opaque(opaque) = &self.record {
             return opaque.value.to_vec();
@@ -269,12 +250,12 @@ fn encode_body(record: &MetadataRecord, version: u32, w: &mut StructWriter) {
             w.string(topic);
             w.no_tags();
         }
-        // `Versioned::encode` copies those whole.
+        // `Versioned::encode` copies these verbatim.
         MetadataRecord::Opaque(_) => {}
     }
 }
 
-/// A body of one field.
+/// Decodes a body with a single field.
 fn alone<'a, T>(
     r: &mut StructReader<'a>,
     field: impl FnOnce(&mut StructReader<'a>) -> Result<T, WireError>,
@@ -284,7 +265,7 @@ fn alone<'a, T>(
     Ok(value)
 }
 
-/// A body of one tagged nullable string.
+/// Decodes a body with a single tagged, nullable string.
 fn tagged_text(r: &mut StructReader<'_>) -> Result<Option<String>, WireError> {
     let mut text = None;
     r.tags(|tag, r| {

@@ -1,11 +1,12 @@
-//! Records that are kept but not understood: each is held under what a later record replaces or removes it by.
+//! Records that are preserved but not interpreted. Each is stored under the key by which a later
+//! record replaces or removes it.
 
 use std::sync::Arc;
 
 use crate::types::Uuid;
 use crate::types::wire::{StructReader, StructWriter, WireError};
 
-/// Identity of a kept record.
+/// The key of a preserved record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum OpaqueKey {
     /// A controller by its id.
@@ -20,21 +21,21 @@ pub enum OpaqueKey {
     Token(String),
 }
 
-/// A record that puts one there or takes it away.
+/// A record that adds or removes a preserved entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpaqueChange {
-    /// Number of the record type.
+    /// The record type.
     pub kind: u32,
-    /// Which; `None` for records without lasting effect.
+    /// `None` for a record without a lasting effect.
     pub key: Option<OpaqueKey>,
-    /// Takes away rather than puts.
+    /// The record removes the entry.
     pub removes: bool,
-    /// The whole value, frame included.
+    /// The whole value, including the frame.
     pub value: Arc<[u8]>,
 }
 
 impl OpaqueChange {
-    /// Reads the key and walks over the rest of the body; `value` is the whole frame.
+    /// Decodes the key and skips the rest of the body. `value` is the whole frame.
     pub(super) fn decode(
         kind: u32,
         value: &[u8],
@@ -61,7 +62,7 @@ impl OpaqueChange {
         };
         match key {
             Some(_) => r.no_tags()?,
-            // Nothing is known of the body, so all of it is the body.
+            // The schema is not known, so the remaining bytes are all body.
             None => skip_rest(r),
         }
         Ok(Self { kind, key, removes, value: value.into() })
@@ -93,8 +94,8 @@ fn scram(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     Ok(key)
 }
 
-/// `ClientQuotaRecord`: entity, key, value f64, remove. The entity is encoded again in the order of its types, so that the
-/// order on the wire does not matter.
+/// `ClientQuotaRecord`: entity, key, value f64, remove. The entity is encoded again in the order of
+/// its types, so that the order on the wire does not matter.
 fn quota(r: &mut StructReader<'_>) -> Result<(OpaqueKey, bool), WireError> {
     let mut entity = r.array_of(|r| {
         let part = (r.string()?, r.nullable_string()?);
@@ -113,7 +114,8 @@ fn quota(r: &mut StructReader<'_>) -> Result<(OpaqueKey, bool), WireError> {
     Ok((OpaqueKey::Quota(encoded.into_bytes(), name), removes))
 }
 
-/// `AccessControlEntryRecord`: id, resource type and name, pattern type, principal, host, operation, permission type.
+/// `AccessControlEntryRecord`: id, resource type and name, pattern type, principal, host,
+/// operation, permission type.
 fn acl(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     let key = OpaqueKey::Acl(r.uuid()?);
     r.i8()?;

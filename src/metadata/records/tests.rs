@@ -47,7 +47,7 @@ fn every_cut_of_a_record_is_refused() {
         "01030200000000000102030405060708090a0b0c0d0e0f02000000010200000001010100000001000000000000000002101112131415161718191a1b1c1d1e1f00",
     );
     for end in 0..whole.len() {
-        assert!(Versioned::decode(&whole[..end]).is_err(), "cut at {end}");
+        assert!(Versioned::decode(&whole[..end]).is_err(), "truncated at {end}");
     }
     let mut longer = whole.clone();
     longer.push(0);

@@ -3,23 +3,21 @@
 use crate::types::wire::{StructReader, StructWriter, TagUse, Tags, WireError};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
 
-/// From this version on a partition names the directories of its replicas (KIP-858).
+/// The first version with replica directories (KIP-858).
 const DIRECTORIES_SINCE: u32 = 1;
 
-/// From this version on a partition has eligible leader replicas (KIP-966).
+/// The first version with eligible leader replicas (KIP-966).
 const ELR_SINCE: u32 = 2;
 
-/// A topic comes into being.
+/// Creates a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct TopicRecord {
     pub name: String,
     pub topic_id: TopicId,
 }
 
-/// A partition comes into being, or stands in a snapshot.
+/// Creates a partition, or holds its state in a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct PartitionRecord {
     pub partition: PartitionIndex,
     pub topic_id: TopicId,
@@ -36,9 +34,9 @@ pub struct PartitionRecord {
     pub last_known_elr: Option<Vec<BrokerId>>,
 }
 
-/// Some fields of a partition change. `None` leaves a field as it is; a leader, also the same one, begins a new epoch.
+/// Changes some fields of a partition. `None` leaves a field unchanged. Setting the leader, even to
+/// the same broker, starts a new leader epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "fields are named as in Kafka's schema")]
 pub struct PartitionChange {
     pub partition: PartitionIndex,
     pub topic_id: TopicId,
@@ -173,7 +171,7 @@ impl PartitionChange {
     }
 }
 
-/// Default of the leader field of a change.
+/// The value of the leader field that means "unchanged".
 const NO_CHANGE: i32 = -2;
 
 fn broker(r: &mut StructReader<'_>) -> Result<BrokerId, WireError> {

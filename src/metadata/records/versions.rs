@@ -1,14 +1,18 @@
-//! Which version of a record may be written at which level of `metadata.version` (Kafka's `MetadataVersion`).
+//! The record versions allowed at each level of `metadata.version` (Kafka's `MetadataVersion`).
 
 use super::{BrokerRegistrationChange, MetadataRecord, Versioned};
+
+/// The feature that determines which records and versions the log may contain.
+pub const METADATA_VERSION: &str = "metadata.version";
 
 /// 3.3-IV3: the oldest level that Kafka 4 accepts.
 pub const OLDEST_LEVEL: i16 = 7;
 
-/// 4.0-IV3: what Kafka 4.0 formats a directory with, so that every 4.x can take it over.
+/// 4.0-IV3: the level at which Kafka 4.0 formats a directory, so that every 4.x release can take it
+/// over.
 pub const FORMAT_LEVEL: i16 = 25;
 
-/// The newest levels of features that this release knows: those of Kafka 4.4, `kraft.version` aside.
+/// The highest supported feature levels: those of Kafka 4.4, excluding `kraft.version`.
 const NEWEST_LEVELS: [(&str, i16); 6] = [
     ("metadata.version", 33), // 4.4-IV2
     ("group.version", 1),
@@ -24,23 +28,23 @@ const DIRECTORIES: i16 = 17; // 3.7-IV2
 const ELR: i16 = 23; // 4.0-IV1
 const CORDONED: i16 = 30; // 4.3-IV0
 
-/// The newest level of a feature that this release knows; `None` for a feature that it does not know.
+/// Returns the highest supported level of a feature, or `None` for an unknown feature.
 pub fn newest_level_of(feature: &str) -> Option<i16> {
     NEWEST_LEVELS.iter().find(|(name, _)| *name == feature).map(|(_, level)| *level)
 }
 
-/// Changes of several batches may be wrapped in Begin and EndTransaction.
+/// True if a change may span several batches as a metadata transaction (KIP-868).
 pub fn transactions_supported(level: i16) -> bool {
     level >= TRANSACTIONS
 }
 
-/// Partitions name the directories of their replicas.
+/// True if partition records include the directories of their replicas (KIP-858).
 pub fn directories_supported(level: i16) -> bool {
     level >= DIRECTORIES
 }
 
 impl MetadataRecord {
-    /// The record in the version that Kafka writes at `level`.
+    /// Pairs the record with the version that Kafka writes at `level`.
     pub fn at_level(self, level: i16) -> Versioned {
         let version = match &self {
             Self::RegisterBroker(_) => match level {

@@ -1,7 +1,8 @@
 use std::path::Path;
 
 use super::*;
-use crate::types::LeaderEpoch;
+use crate::metadata::ConfigResource;
+use crate::types::{LeaderEpoch, ProducerId, TopicName};
 
 const NODE: BrokerId = BrokerId::new(1);
 

@@ -1,7 +1,8 @@
 //! Control records of the metadata log and its snapshots.
 //!
-//! The key of a control record is version i16 (0) and type i16. Its value is a flexible message that begins with its own
-//! version (`LeaderChangeMessage`, `SnapshotHeaderRecord`, `SnapshotFooterRecord`, `KRaftVersionRecord`, `VotersRecord`).
+//! The key of a control record is version i16 (0) and type i16. Its value is a flexible message
+//! that begins with its own version (`LeaderChangeMessage`, `SnapshotHeaderRecord`,
+//! `SnapshotFooterRecord`, `KRaftVersionRecord`, `VotersRecord`).
 
 use crate::types::wire::{StructReader, StructWriter, WireError};
 use crate::types::{BrokerId, DirectoryId, Timestamp};
@@ -10,15 +11,10 @@ use crate::types::{BrokerId, DirectoryId, Timestamp};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlRecord {
     /// Type 2: a leader was elected.
-    LeaderChange {
-        /// Who.
-        leader: BrokerId,
-        /// Who could vote.
-        voters: Vec<BrokerId>,
-    },
+    LeaderChange { leader: BrokerId, voters: Vec<BrokerId> },
     /// Type 3: first record of a snapshot.
     SnapshotHeader {
-        /// Of the last batch in it.
+        /// The timestamp of the last batch that the snapshot covers.
         last_contained_log_timestamp: Timestamp,
     },
     /// Type 4: last record of a snapshot.
@@ -27,20 +23,19 @@ pub enum ControlRecord {
     KraftVersion(i16),
     /// Type 6.
     Voters(Vec<Voter>),
-    /// Any other type: readers go on.
+    /// Any other type, which readers skip.
     Unknown(i16),
 }
 
 /// A member of a dynamic quorum (KIP-853).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// Node.
     pub id: BrokerId,
-    /// Directory of its metadata log.
+    /// The id of its metadata directory.
     pub directory_id: DirectoryId,
     /// Controller listeners: name, host, port.
     pub endpoints: Vec<(String, String, u16)>,
-    /// Lowest and highest `kraft.version` that it understands.
+    /// The lowest and highest supported `kraft.version`.
     pub kraft_versions: (i16, i16),
 }
 
@@ -51,7 +46,6 @@ const KRAFT_VERSION: i16 = 5;
 const KRAFT_VOTERS: i16 = 6;
 
 impl ControlRecord {
-    /// Reads a record of a control batch.
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, WireError> {
         let mut key = StructReader::new(key);
         key.i16()?;
@@ -74,7 +68,7 @@ impl ControlRecord {
         Ok(record)
     }
 
-    /// Key and value of the record.
+    /// Returns the key and value of the record.
     pub fn encode(&self) -> (Vec<u8>, Vec<u8>) {
         let mut key = StructWriter::default();
         key.i16(0);
@@ -84,7 +78,7 @@ impl ControlRecord {
         match self {
             Self::LeaderChange { leader, voters } => {
                 w.i32(leader.get());
-                // Voters and those who granted their vote: for an only voter the same.
+                // The voters and the granting voters, which are the same for a single voter.
                 for voters in [voters, voters] {
                     w.array_of(voters, |w, id| {
                         w.i32(id.get());

@@ -1,0 +1,70 @@
+//! The arguments, results and errors of metadata changes.
+
+use std::io;
+use std::sync::Arc;
+
+use super::image::ConfigResource;
+use crate::types::{BrokerId, DirectoryId, PartitionIndex, ProducerId, TopicId, TopicName};
+
+/// A topic to create. The caller has validated everything except that the name is free.
+#[derive(Clone, Debug)]
+pub struct NewTopic {
+    pub name: TopicName,
+    /// The replicas of each partition.
+    pub partitions: Vec<Vec<BrokerId>>,
+    /// Validated config overrides.
+    pub configs: Vec<(String, String)>,
+}
+
+/// A topic by name or id.
+#[derive(Clone, Debug)]
+pub enum TopicRef {
+    Name(TopicName),
+    Id(TopicId),
+}
+
+/// Sets or deletes one config of a resource.
+#[derive(Clone, Debug)]
+pub struct ConfigChange {
+    pub resource: ConfigResource,
+    pub key: String,
+    /// The new value; `None` deletes the config.
+    pub value: Option<String>,
+}
+
+/// Assigns this node's replica of a partition to a log directory, like an entry of Kafka's
+/// `AssignReplicasToDirs`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DirectoryAssignment {
+    pub topic: TopicId,
+    pub partition: PartitionIndex,
+    /// The new log directory.
+    pub directory: DirectoryId,
+}
+
+/// A block of producer ids that this node may assign: `first..first + count`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerIdBlock {
+    pub first: ProducerId,
+    /// Always 1000, as in Kafka.
+    pub count: i64,
+}
+
+/// Why a metadata change failed.
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataError {
+    #[error("topic '{0}' already exists")]
+    TopicExists(TopicName),
+    #[error("the topic does not exist")]
+    UnknownTopic,
+    /// The topic's partition count is no longer the one that the caller expected.
+    #[error("the topic now has {0} partitions")]
+    PartitionCountChanged(usize),
+    /// The metadata log could not be written. This is temporary after resource exhaustion and
+    /// permanent otherwise.
+    #[error("the metadata log cannot be written: {0}")]
+    Journal(Arc<io::Error>),
+    /// The producer id space is exhausted.
+    #[error("the metadata log has no producer ids left")]
+    NoProducerIds,
+}
