@@ -6,37 +6,32 @@ use super::frame::FrameError;
 use crate::kafka::api_table::Api;
 use crate::kafka::handler::Disconnect;
 
-/// Why a connection has ended.
+/// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
-    /// The peer closed it.
-    #[error("the peer closed it")]
+    #[error("closed by the client")]
     Peer,
-    /// Reading or writing failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// Nothing happened for `connections.max.idle.ms`.
     #[error("idle for connections.max.idle.ms")]
     Idle,
-    /// The broker stops.
-    #[error("the broker stops")]
+    #[error("the broker is shutting down")]
     Stopped,
-    /// The bytes are no frames.
+    /// The input is not a valid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
-    /// A request is answered by closing.
+    /// A request is invalid, or its failure is signalled by closing the connection.
     #[error("{1}")]
     Request(Option<&'static Api>, Disconnect),
-    /// A handler panicked.
     #[error("a request handler panicked: {0}")]
     Panic(String),
-    /// There was no memory for the next request.
-    #[error("no room in the byte budget for a request (highwater.memory.bytes)")]
+    /// Waiting for memory for the next request timed out.
+    #[error("timed out waiting for memory for a request (highwater.memory.bytes)")]
     Memory,
-    /// What had arrived of a frame kept memory from others.
-    #[error("a frame came too slowly while others waited for memory (highwater.memory.bytes)")]
+    /// A partial frame held memory that others were waiting for.
+    #[error("a request arrived too slowly while others waited for memory (highwater.memory.bytes)")]
     Slow,
-    /// A response that the peer did not read kept memory from others.
+    /// An unread response held memory that others were waiting for.
     #[error(
         "a response was read too slowly while others waited for memory (highwater.memory.bytes)"
     )]

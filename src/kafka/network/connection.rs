@@ -1,16 +1,17 @@
-//! One connection, one task.
+//! The task that serves one connection.
 //!
-//! A wake-up goes round until nothing more can be done: start every request that is here as a whole, move the replies that are
-//! ready to the outbox, write, read. A request whose reply is ready costs one read and one write: the runtime knows from a
-//! short read that the socket is empty, the reply is copied into a buffer that is already there, and nothing is queued,
-//! locked, timed or handed to another task. A read that got all it asked for leaves more in the socket, the next request of a peer
-//! that pipelines: short replies then wait for the one behind them and share its write.
+//! Each wake-up loops until it cannot make progress: start every complete request, move ready
+//! responses to the outbox, write, read. A request with an immediate response costs one read and
+//! one write. The runtime infers from a short read that the socket is empty, the response is copied
+//! into an existing buffer, and nothing is queued, locked, timed or passed to another task. A read
+//! that fills the buffer suggests that the client is pipelining, so small responses are then held
+//! back to share a write with the next.
 //!
-//! Requests are started in the order in which they came, also while replies to earlier ones are still to come; replies leave in
-//! that order. What is not read while the limits of [`super::response_queue`] are reached, or while the peer does not take its replies,
-//! stays in the socket.
+//! Requests are started in arrival order, even while earlier responses are pending, and responses
+//! are sent in that order. Reading stops while the limits of [`super::response_queue`] are reached
+//! or the client is not reading its responses.
 //!
-//! A peer that shuts down its sending side still gets the replies that it is owed.
+//! A client that half-closes the connection still receives its pending responses.
 
 use std::any::Any;
 use std::convert::Infallible;
@@ -36,40 +37,43 @@ use crate::broker::Broker;
 use crate::env::{ByteBudget, BytePermit, Pool, Sleep};
 use crate::kafka::handler::Peer;
 
-/// No request is started while so many bytes wait for the peer to take them.
+/// No request is started while more than this many bytes are unsent.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes of replies that a connection may hold for a peer that does not take them without counting them.
+/// The unsent bytes that a connection may hold without a permit.
 const UNSENT_BYTES_FREE: usize = 16 * 1024;
 
-/// Replies of so many bytes may wait for those of the requests behind them: acknowledgements, not records.
+/// Responses up to this total may be held back to share a write. It covers acknowledgements but not
+/// fetched records.
 const KEPT_BACK_BYTES_MAX: usize = 4 * 1024;
 
-/// What such bytes are taken out of the budget by.
+/// The granularity of the permit for unsent bytes.
 const UNSENT_BYTES_STEP: usize = 64 * 1024;
 
-/// Bytes read before other tasks of the thread get their turn. A turn that ends wakes another thread, which takes the task over:
-/// at 128 KiB that is 15 to 19 % of the CPU time of Produce requests of 64 KiB, and other connections get their answers no sooner.
+/// The bytes read before the task yields. Yielding wakes another thread, which steals the task. At
+/// 128 KiB that costs 15 to 19% of the CPU time of 64 KiB Produce requests without improving the
+/// latency of other connections.
 const TURN_BYTES: usize = 512 * 1024;
 
-/// A connection that waits longer than this for room in the byte budget is closed: frames that it has begun may be using what
-/// others wait for. Those who wait for the memory of a long answer, 30 seconds, outlast it.
+/// A connection that waits longer than this for memory is closed, because its partial frames may
+/// hold memory that others need. This is shorter than the 30 seconds for which a large response
+/// waits.
 const MEMORY_WAIT: Duration = Duration::from_secs(15);
 
-/// While others wait for memory, so much of a frame that holds some must arrive between two looks of [`Idle`], five seconds.
+/// While others wait for memory, a partial frame must receive this many bytes per progress check
+/// (five seconds).
 const ARRIVING_BYTES_MIN: usize = 64 * 1024;
 
-/// The same for a response that holds memory: so much of it must leave.
+/// The same minimum for sending a response that holds memory.
 const LEAVING_BYTES_MIN: usize = 64 * 1024;
 
-/// How long a fetch may go on waiting for data after its peer has stopped sending. A peer that has
-/// gone looks the same as one that has only shut down its sending side.
+/// How long a delayed fetch may keep waiting after the client has stopped sending. A client that
+/// has disconnected is indistinguishable from one that has half-closed.
 const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
 
-/// A connection only ends, it yields nothing.
+/// Polling a connection completes only with the reason for closing it.
 type PollEnd = Poll<Result<Infallible, End>>;
 
-/// A connection and all it holds.
 pub struct Connection {
     stream: TcpStream,
     frames: FrameReader,
@@ -79,28 +83,27 @@ pub struct Connection {
     idle: Idle,
     control: Arc<Control>,
     broker: Arc<Broker>,
-    /// The pool of request frames.
+    /// The memory pool for request frames.
     budget: Arc<ByteBudget>,
-    /// Covers replies that the peer has not taken.
+    /// The permit for unsent responses.
     unsent: Option<BytePermit>,
-    /// The read buffer waits for room in the budget.
+    /// A pending wait for memory for the read buffer.
     memory: Option<Pin<Box<dyn Future<Output = Option<BytePermit>> + Send>>>,
-    /// Nothing is read or started any more; the end once the outbox is empty.
+    /// If set, nothing more is read or started, and the connection closes once the outbox is empty.
     ending: Option<End>,
-    /// Read since the last look.
+    /// The bytes read since the last progress check.
     read_bytes: usize,
-    /// Something of a frame was here then, and the connection was reading on.
+    /// At the last check, the connection was reading a partial frame.
     held_part: bool,
-    /// Written since the last look.
+    /// The bytes written since the last progress check.
     written_bytes: usize,
-    /// A response held memory then.
+    /// At the last check, a response held memory.
     held_response: bool,
-    /// Set when the peer has stopped sending: the end of long polls.
+    /// The deadline for delayed fetches, set when the client stops sending.
     half_closed: Option<Pin<Box<Sleep>>>,
 }
 
 impl Connection {
-    /// Takes over an accepted socket.
     pub fn new(
         stream: TcpStream,
         peer: Peer,
@@ -138,10 +141,10 @@ impl Connection {
         }
     }
 
-    /// Serves the peer until the connection ends.
+    /// Serves the client until the connection closes.
     pub async fn run(mut self) -> End {
         poll_fn(|cx| {
-            // A panic ends this connection and no other. What it leaves half done goes away with the connection.
+            // A panic closes only this connection, and any inconsistent state is dropped with it.
             let polled = catch_unwind(AssertUnwindSafe(|| self.poll(cx)));
             let polled = polled
                 .unwrap_or_else(|panic| Poll::Ready(Err(End::Panic(text_of(panic.as_ref())))));
@@ -153,7 +156,7 @@ impl Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> PollEnd {
         let (mut read, mut has_more) = (0, false);
         loop {
-            // Asked each time that something was read: what a peer sends after a stop was asked for is not started.
+            // Checked after every read, so that requests arriving after shutdown are not started.
             if self.control.wish(cx) != Wish::Serve {
                 return self.poll_stop(cx);
             }
@@ -180,7 +183,7 @@ impl Connection {
             }
             match self.poll_fill(cx)? {
                 Poll::Pending | Poll::Ready(0) if keeps_back => {
-                    // Nothing was there after all, or nothing comes any more: first what was kept back.
+                    // No further request has arrived, so flush the responses that were held back.
                     has_more = false;
                     continue;
                 }
@@ -201,7 +204,8 @@ impl Connection {
         }
     }
 
-    /// Starts what is here and settles what is ready, until neither goes on; true if no whole request is left.
+    /// Starts buffered requests and collects ready responses until neither makes progress. Returns
+    /// true if no complete request remains.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> bool {
         loop {
             let all_started = self.start_requests();
@@ -220,13 +224,13 @@ impl Connection {
         }
     }
 
-    /// True if a fetch still waits for data although its peer stopped sending a while ago.
+    /// True if a fetch is still waiting for data well after its client stopped sending.
     fn is_poll_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(deadline) = &mut self.half_closed else { return false };
         self.replies.is_long_poll() && deadline.as_mut().poll(cx).is_ready()
     }
 
-    /// Calls the handlers of the requests that are here as a whole; true if none is left.
+    /// Calls the handlers of the complete buffered requests. Returns true if none remains.
     fn start_requests(&mut self) -> bool {
         loop {
             let is_slow = self.outbox.len() > UNSENT_BYTES_MAX || !self.covers_unsent();
@@ -245,12 +249,12 @@ impl Connection {
         }
     }
 
-    /// Counts replies that the peer has not taken, if they are many; false without room for them in the budget: then nothing
-    /// more is answered before the peer takes some.
+    /// Acquires a permit for a large backlog of unsent responses. Returns false if the budget is
+    /// exhausted, in which case no request is started until the client reads some.
     fn covers_unsent(&mut self) -> bool {
         let unsent = self.outbox.uncovered_len();
         if unsent <= UNSENT_BYTES_FREE {
-            // The hot path, on which replies leave as they come.
+            // The hot path: responses are sent as soon as they are ready.
             self.unsent = None;
             return true;
         }
@@ -272,7 +276,8 @@ impl Connection {
         flushed
     }
 
-    /// The last replies leave; a peer that does not take them is an idle one.
+    /// Closes once the last responses are sent. A client that does not read them hits the idle
+    /// timeout.
     fn poll_ending(&mut self, flushed: Poll<()>, cx: &mut Context<'_>) -> PollEnd {
         match self.ending.take_if(|_| flushed.is_ready()) {
             Some(end) => Poll::Ready(Err(end)),
@@ -280,14 +285,14 @@ impl Connection {
         }
     }
 
-    /// Reads what has arrived.
+    /// Reads the available bytes.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, End>> {
         if self.budget.is_short() && self.memory.is_none() {
             self.frames.shrink(&self.budget);
         }
         self.frames.reclaim_lent();
         if self.frames.is_released() {
-            // A connection that says nothing holds no buffer.
+            // A silent connection holds no buffer.
             ready!(self.stream.poll_read_ready(cx))?;
         }
         while let Some(size) = self.frames.room() {
@@ -297,7 +302,7 @@ impl Connection {
         self.frames.poll_read(&mut self.stream, cx).map_err(End::from)
     }
 
-    /// Takes memory for the read buffer out of the budget, waiting for it if there is none now.
+    /// Acquires memory for the read buffer, waiting if necessary.
     fn poll_permit(&mut self, size: usize, cx: &mut Context<'_>) -> Poll<Result<BytePermit, End>> {
         let Some(waiting) = &mut self.memory else {
             if let Some(permit) = self.budget.try_take(size) {
@@ -342,9 +347,9 @@ impl Connection {
         }
     }
 
-    /// True if others wait for memory that a frame holds whose peer sends next to nothing.
+    /// True if a barely progressing frame holds memory that others are waiting for.
     fn is_slow(&mut self) -> bool {
-        // Not if the connection itself keeps the peer from sending.
+        // The client is not at fault if the connection has stopped reading.
         let reads = self.memory.is_none()
             && self.replies.have_room()
             && self.outbox.len() <= UNSENT_BYTES_MAX;
@@ -354,7 +359,7 @@ impl Connection {
         held && holds && read < ARRIVING_BYTES_MIN && self.budget.is_wanted()
     }
 
-    /// True if others wait for memory that a response holds whose peer reads next to nothing.
+    /// True if a barely read response holds memory that others are waiting for.
     fn is_slow_reader(&mut self) -> bool {
         let holds = self.holds_response();
         let held = std::mem::replace(&mut self.held_response, holds);
@@ -366,7 +371,8 @@ impl Connection {
         self.outbox.uncovered_len() > UNSENT_BYTES_FREE || self.outbox.holds_permit()
     }
 
-    /// The broker stops: replies that are owed leave, nothing new is started. A fetch that waits for data is owed nothing.
+    /// Handles shutdown: sends the pending responses and starts no new request. Delayed fetches are
+    /// dropped.
     fn poll_stop(&mut self, cx: &mut Context<'_>) -> PollEnd {
         if self.control.wish(cx) == Wish::Abort {
             return Poll::Ready(Err(End::Stopped));

@@ -1,18 +1,18 @@
-//! What the server wishes of a connection.
+//! Signals shutdown from the server to a connection.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Waker};
 
 use parking_lot::Mutex;
 
-/// In rising order of haste.
+/// Ordered by increasing urgency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wish {
-    /// Go on.
+    /// Keep running.
     Serve,
-    /// Answer what was begun, then end.
+    /// Complete the in-flight requests, then close.
     Finish,
-    /// End now.
+    /// Close immediately.
     Abort,
 }
 
@@ -20,13 +20,13 @@ pub enum Wish {
 #[derive(Debug, Default)]
 pub struct Control {
     wish: AtomicU8,
-    /// The connection's task; registered once, since a task has one waker for all its life.
+    /// The connection task's waker. It is registered once, because a task's waker never changes.
     task: Mutex<Option<Waker>>,
     registered: std::sync::atomic::AtomicBool,
 }
 
 impl Control {
-    /// What is wished now; from the first call on a change wakes the task of `cx`.
+    /// Returns the current mode. After the first call, a change wakes the task of `cx`.
     pub fn wish(&self, cx: &Context<'_>) -> Wish {
         if !self.registered.load(Ordering::Relaxed) {
             *self.task.lock() = Some(cx.waker().clone());
@@ -39,7 +39,7 @@ impl Control {
         }
     }
 
-    /// Wishes something else and wakes the task.
+    /// Raises the mode and wakes the task.
     pub fn ask(&self, wish: Wish) {
         self.wish.fetch_max(wish as u8, Ordering::Release);
         if let Some(task) = &*self.task.lock() {

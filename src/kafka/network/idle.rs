@@ -1,8 +1,10 @@
-//! Idle connections: first their buffers go, then they do (`connections.max.idle.ms`).
+//! The idle timer, which first releases a connection's buffers and later closes it
+//! (`connections.max.idle.ms`).
 //!
-//! Activity only sets a flag. The timer is set when it runs out and when a connection that had given its buffers back wakes
-//! up, never per request; a connection is closed when it has been idle for the configured time or up to half as long again.
-//! In the middle of a frame the buffer cannot go: such a connection is looked at each time the timer runs out.
+//! Activity only sets a flag. The timer is reset when it fires and when a connection with released
+//! buffers becomes active, never per request. A connection is therefore closed after 1 to 1.5 times
+//! the configured idle time. The buffer cannot be released in the middle of a frame, so such a
+//! connection is checked each time the timer fires.
 
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
@@ -12,26 +14,26 @@ use tokio::task::unconstrained;
 
 use crate::env::{Clock, Sleep};
 
-/// A connection without traffic for this long gives its buffers back.
+/// The idle time after which a connection releases its buffers.
 const BUFFERS_KEPT: Duration = Duration::from_secs(5);
 
-/// What a connection waits for.
+/// What a connection is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// The next request.
     AtRest,
-    /// The rest of one, or for the peer to read a response that holds memory.
+    /// The rest of a frame, or the client's read of a response that holds memory.
     InFrame,
-    /// Replies are to come: it is not idle.
+    /// Pending responses, so it is not idle.
     Owed,
 }
 
-/// What has become due.
+/// What the connection must do when the timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// See whether what has arrived since the last look was enough.
+    /// Check that enough bytes were transferred since the last check.
     Look,
-    /// Give the buffers back.
+    /// Release the buffers.
     Release,
     /// Close the connection.
     Close,
@@ -41,23 +43,23 @@ pub enum Due {
 #[derive(Debug)]
 pub struct Idle {
     timer: Pin<Box<Sleep>>,
-    /// Something was read or written since the timer was set.
+    /// There was a read or write since the timer was set.
     active: bool,
-    /// The buffers are given back.
+    /// The buffers have been released.
     cold: bool,
     buffers_kept: Duration,
-    /// Further idle time after which the connection is closed; `None` for never.
+    /// The additional idle time after which the connection is closed; `None` for never.
     then_closed: Option<Duration>,
-    /// Without activity in the middle of a frame.
+    /// The time without activity in the middle of a frame.
     silent: Duration,
-    /// The timer has run out and is not to be asked again.
+    /// The timer has fired and must not be polled again.
     off: bool,
-    /// The timer was set and not yet polled, which is what makes it wake the task.
+    /// The timer has been polled since it was set, so it will wake the task.
     armed: bool,
 }
 
 impl Idle {
-    /// Begins now. `max_idle` of `None` means that idle connections are kept.
+    /// Starts the timer. If `max_idle` is `None`, idle connections are never closed.
     pub fn new(clock: &dyn Clock, max_idle: Option<Duration>) -> Self {
         let buffers_kept = max_idle.map_or(BUFFERS_KEPT, |max| BUFFERS_KEPT.min(max / 2));
         Self {
@@ -72,7 +74,7 @@ impl Idle {
         }
     }
 
-    /// Notes activity.
+    /// Records activity.
     pub fn touch(&mut self) {
         self.active = true;
         if self.cold {
@@ -81,14 +83,15 @@ impl Idle {
         }
     }
 
-    /// What is due; `Pending` until the timer runs out. To be polled again after a look, which sets the timer.
+    /// Returns the due action once the timer fires. Poll again after handling it, to arm the next
+    /// timer.
     pub fn poll(&mut self, standing: Standing, cx: &mut Context<'_>) -> Poll<Due> {
-        // Polled once each time it is set: asking an armed timer again costs more than this look.
+        // Poll the timer only once after it is set, because `is_elapsed` is cheaper.
         if self.off || (self.armed && !self.timer.is_elapsed()) {
             return Poll::Pending;
         }
         self.armed = true;
-        // Whatever the task's share of this turn is: a poll that is refused would not arm the timer.
+        // Bypass the cooperative budget, because a skipped poll would not register the waker.
         if pin!(unconstrained(self.timer.as_mut())).poll(cx).is_pending() {
             return Poll::Pending;
         }

@@ -1,4 +1,4 @@
-//! What connections count.
+//! Request and connection metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use crate::env::Clock;
 use crate::kafka::api_table::Api;
 use crate::observe::{CloseCause, Metrics};
 
-/// Bytes of a frame's length field.
+/// The size of a frame's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Counts the requests of one connection. Two readings of the clock and a few relaxed additions for each.
+/// Records the requests of one connection. Each costs two clock reads and a few relaxed atomic
+/// additions.
 #[derive(Debug)]
 pub struct Tally {
     metrics: Arc<Metrics>,
@@ -19,18 +20,17 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts into `metrics`.
     pub fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Self {
         Self { metrics, clock }
     }
 
-    /// A request of `bytes` has been read, in that version of its API.
+    /// Records a request of `bytes`, excluding its length prefix.
     pub fn read(&self, api: Option<&Api>, version: i16, bytes: usize) {
         self.metrics.requests.of(key(api), version).increment();
         self.metrics.request_bytes.add(as_u64(bytes + LENGTH_BYTES));
     }
 
-    /// The response to a request that was read at `read_at` goes out, `bytes` with its length.
+    /// Records a response of `bytes`, including its length prefix, to a request read at `read_at`.
     pub fn answered(&self, api: Option<&Api>, read_at: Duration, bytes: usize) {
         let took = self.clock.monotonic().saturating_sub(read_at);
         self.metrics.request_seconds.of(key(api)).observe(took);
@@ -38,7 +38,7 @@ impl Tally {
     }
 }
 
-/// Counts an ended connection if it was the broker that closed it.
+/// Counts a closed connection if the broker closed it.
 pub fn closed(metrics: &Metrics, end: &End) {
     let cause = match end {
         End::Peer | End::Io(_) | End::Stopped => return,

@@ -1,7 +1,8 @@
-//! Sockets: listeners, connections, frames, replies in order.
+//! The socket server: listeners, connections, framing and in-order responses.
 //!
-//! One task per connection and nothing between the socket and the handler: the task reads frames, calls handlers in order,
-//! polls the replies that are still to come in order and writes. See `connection` for what happens in one wake-up.
+//! Each connection is one task, with no queue between the socket and the handlers. The task reads
+//! frames, calls the handlers in order, polls pending responses in order and writes them. See
+//! `connection` for the details.
 
 mod close_reason;
 mod connection;

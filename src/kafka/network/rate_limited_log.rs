@@ -1,4 +1,5 @@
-//! Log lines about peers: one per cause and peer in a while, so that a port scanner or a client in a loop does not fill the log.
+//! Rate-limits connection errors to one line per cause and address per minute, so that a port
+//! scanner or a looping client cannot flood the log.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -8,37 +9,38 @@ use dashmap::{DashMap, Entry};
 
 use crate::env::Clock;
 
-/// The same cause from the same address is logged again after this long.
+/// The minimum interval between two lines for the same cause and address.
 const REPEATED_AFTER: Duration = Duration::from_secs(60);
-/// Causes and addresses remembered; beyond, new ones are only logged at debug level.
+/// The maximum number of tracked (address, cause) pairs. Beyond it, new ones are logged only at
+/// debug level. Concurrent insertions may exceed it by one entry per thread.
 const REMEMBERED_MAX: usize = 1024;
 
-/// What a peer did.
+/// The kind of error, which is rate-limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// Announced a frame that is too long.
+    /// A frame exceeded the size limit.
     Length,
-    /// Spoke TLS.
+    /// The client sent a TLS handshake.
     Tls,
-    /// Spoke HTTP.
+    /// The client sent an HTTP request.
     Http,
-    /// Sent what could not be served under this API key; −1 where there is none.
+    /// A request with this API key was invalid; −1 if the key is unknown.
     Request(i16),
-    /// Was being sent a response that could not be completed.
+    /// A response could not be completed.
     Io,
-    /// Made a handler fail; ours to repair.
+    /// A handler panicked, which is a bug.
     Panic,
-    /// Has too many connections.
+    /// The address has too many connections.
     Connections,
-    /// Waited too long for memory.
+    /// The connection waited too long for memory, or held it for too long.
     Memory,
-    /// There is no room for new ones, whoever they are.
+    /// The broker's connection limit is reached.
     NoRoom,
-    /// The system has no descriptor or memory for new ones.
+    /// The system is out of file descriptors or memory.
     NotAccepted,
 }
 
-/// Which complaints were made lately.
+/// Tracks which errors were logged recently.
 #[derive(Debug)]
 pub struct Complaints {
     clock: Arc<dyn Clock>,
@@ -52,34 +54,33 @@ struct Made {
 }
 
 impl Complaints {
-    /// None yet.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, made: DashMap::new() }
     }
 
-    /// Logs that the connection of `peer` is closed and why.
+    /// Logs why the connection of `peer` is being closed.
     pub fn closed(&self, peer: SocketAddr, cause: Cause, why: &dyn std::fmt::Display) {
         match self.admit(peer.ip(), cause) {
-            Some(unlogged) if cause == Cause::Panic => {
-                tracing::error!(%peer, unlogged, "connection closed: {why}");
+            Some(suppressed) if cause == Cause::Panic => {
+                tracing::error!(%peer, suppressed, "connection closed: {why}");
             }
             Some(0) => tracing::warn!(%peer, "connection closed: {why}"),
-            Some(unlogged) => tracing::warn!(%peer, unlogged, "connection closed: {why}"),
+            Some(suppressed) => tracing::warn!(%peer, suppressed, "connection closed: {why}"),
             None => tracing::debug!(%peer, "connection closed: {why}"),
         }
     }
 
-    /// Logs that connections are not accepted for now and why.
+    /// Logs why new connections are not being accepted.
     pub fn waiting(&self, cause: Cause, why: &dyn std::fmt::Display) {
         const ANYBODY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
         match self.admit(ANYBODY, cause) {
             Some(0) => tracing::error!("{why}"),
-            Some(unlogged) => tracing::error!(unlogged, "{why}"),
+            Some(suppressed) => tracing::error!(suppressed, "{why}"),
             None => tracing::debug!("{why}"),
         }
     }
 
-    /// Whether to log, and how many of the kind were not since the last time.
+    /// If a line should be logged, returns the number suppressed since the previous one.
     fn admit(&self, address: IpAddr, cause: Cause) -> Option<u64> {
         let now = self.clock.monotonic();
         let key = (address, cause);

@@ -1,4 +1,4 @@
-//! The replies of one connection that are still to come, in the order of their requests.
+//! The pending responses of one connection, in request order.
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
@@ -12,44 +12,47 @@ use super::outbox::Outbox;
 use crate::kafka::api_table::Api;
 use crate::kafka::handler::{Disconnect, Effect, Outcome, Pending, Response};
 
-/// Most requests whose reply is still to come.
+/// The maximum number of requests with a pending response.
 const WAITING_MAX: usize = 64;
-/// Most long polls among them. Each keeps what it has found of every partition, ten times the bytes of its request, for as long as its
-/// peer likes. Two, so that the requests behind one that waits are started, and a peer that has gone is noticed.
+/// The maximum number of delayed fetches among them. Each holds per-partition state of about ten
+/// times its request size for as long as the client chooses. Two are allowed so that requests after
+/// a delayed fetch are started and a disconnect is noticed.
 const LONG_POLLS_MAX: usize = 2;
-/// Most bytes of requests whose reply is still to come.
+/// The maximum total size of requests with a pending response.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Most memory outside the budget that those requests may hold, but for one more request.
+/// The maximum memory that those requests hold outside the budget; one request may exceed it.
 const UNCOUNTED_BYTES_MAX: usize = 128 * 1024;
-/// Most bytes of replies that are ready and wait for an earlier one, but for one more reply.
+/// The maximum size of ready responses queued after a pending one; one response may exceed it.
 const READY_BYTES_MAX: usize = 64 * 1024;
 
-/// Replies in order. Only the first one is polled: the effects have happened, and a later one could not leave before it.
+/// Responses in request order. Only the first is polled: the requests have already taken effect,
+/// and a later response cannot be sent earlier.
 pub struct Replies {
     tally: Tally,
     waiting: VecDeque<Waiting>,
-    /// An effect that must end before the next request starts; its reply comes behind all others.
+    /// An effect that must complete before the next request starts. Its response comes after all
+    /// queued ones.
     effect: Option<(Request, Effect)>,
-    /// Bytes of the requests in `waiting`.
+    /// The total size of the requests in `waiting`.
     bytes: usize,
-    /// Memory that they hold outside the budget.
+    /// The memory that they hold outside the budget.
     uncounted_bytes: usize,
-    /// Requests in `waiting` that are long polls.
+    /// The number of long polls in `waiting`.
     long_polls: usize,
-    /// Bytes of the replies in `waiting` that are ready.
+    /// The total size of the ready responses in `waiting`.
     ready_bytes: usize,
-    /// Why the connection ends when the replies before it have left.
+    /// If set, the connection closes after the queued responses are sent.
     end: Option<End>,
 }
 
-/// What is remembered of a request.
+/// The part of a request that is needed to send its response.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     api: Option<&'static Api>,
     head: ResponseHead,
     bytes: usize,
     uncounted_bytes: usize,
-    /// For its duration.
+    /// When it was read, for the latency metric.
     read_at: Duration,
 }
 
@@ -69,19 +72,18 @@ enum Reply {
     Later(Pending),
 }
 
-/// What came of polling.
+/// The result of polling the queue.
 #[derive(Debug)]
 pub enum Progress {
-    /// Something was done: more requests may be startable.
+    /// Progress was made, so more requests may be started.
     Some,
-    /// All waits for something.
+    /// Everything is still pending.
     None,
-    /// The connection ends for this reason once the outbox is empty.
+    /// The connection must close once the outbox is empty.
     End(End),
 }
 
 impl Replies {
-    /// None yet; counted by `tally`.
     pub fn new(tally: Tally) -> Self {
         Self {
             tally,
@@ -106,22 +108,22 @@ impl Replies {
             && self.ready_bytes < READY_BYTES_MAX
     }
 
-    /// True if none is still to come.
+    /// True if nothing is pending.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.effect.is_none() && self.end.is_none()
     }
 
-    /// True if the next reply to leave is one that waits for data to come.
+    /// True if the next response is that of a delayed fetch.
     pub fn is_long_poll(&self) -> bool {
         self.waiting.front().is_some_and(|waiting| waiting.request.is_long_poll())
     }
 
-    /// Ends the connection behind the replies so far.
+    /// Closes the connection after the responses queued so far.
     pub fn end(&mut self, end: End) {
         self.end = Some(end);
     }
 
-    /// Takes what a handler returned for a request of `bytes`.
+    /// Queues the handler's outcome for a request of `bytes`.
     pub fn push(&mut self, started: Started, bytes: usize, outbox: &mut Outbox) {
         let Started { api, version, head, read_at, outcome, uncounted_bytes } = started;
         self.tally.read(api, version, bytes);
@@ -129,7 +131,7 @@ impl Replies {
         self.settle(request, outcome, outbox);
     }
 
-    /// Moves replies to `outbox` as they become ready, in order.
+    /// Moves responses to `outbox` in order as they become ready.
     pub fn poll(&mut self, outbox: &mut Outbox, cx: &mut Context<'_>) -> Progress {
         let mut progress = Progress::None;
         if let Some((request, effect)) = &mut self.effect
@@ -168,7 +170,7 @@ impl Replies {
 
     fn settle(&mut self, request: Request, outcome: Outcome, outbox: &mut Outbox) {
         match outcome {
-            // The hot path: nothing is queued when nothing waits.
+            // The hot path bypasses the empty queue.
             Outcome::Ready(response) if self.waiting.is_empty() => {
                 if let Err(disconnect) = send(&self.tally, request, response, outbox) {
                     self.end(End::Request(request.api, disconnect));

@@ -1,4 +1,5 @@
-//! Records from files to a socket, without an async thread ever waiting for the disk.
+//! Sends records from segment files to a socket, with `sendfile` where possible, and without ever
+//! blocking an async thread on the disk.
 
 use std::cell::RefCell;
 use std::io;
@@ -14,37 +15,36 @@ use tokio::task::JoinHandle;
 use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::env::{self, Cached, File};
 
-/// Bytes written before other tasks of the thread get their turn.
+/// The bytes written before the task yields.
 pub const STEP_BYTES: usize = 256 * 1024;
 
-/// Bytes that a connection may read from the disk at a time without counting them: readers go on, slowly, whoever has the budget.
+/// The bytes that a connection may read from disk at a time without a permit, so that consumers
+/// make progress even when the budget is exhausted.
 const LOAD_BYTES_FREE: usize = 16 * 1024;
 
 thread_local! {
-    /// What is read for the socket to take at once. What it does not take is read again later: a copy out of the page cache
-    /// is cheap, memory per slow reader is not.
+    /// The buffer for copying from the page cache to a socket. Bytes that the socket does not
+    /// accept are read again later, because a copy is cheaper than a buffer per slow consumer.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A run of a segment that is still to be sent.
+/// A range of a segment file that remains to be sent.
 #[derive(Debug)]
 pub struct FileRun {
-    /// The segment.
     pub file: Arc<dyn File>,
-    /// Where the rest begins.
     pub position: u64,
-    /// Bytes left.
     pub len: usize,
 }
 
 impl FileRun {
-    /// Takes what was sent off the front.
+    /// Skips the bytes that were sent.
     pub fn advance(&mut self, bytes: usize) {
         self.position += bytes as u64;
         self.len -= bytes;
     }
 
-    /// Reads the next step on the blocking pool: a whole one if `memory` has room for it, else [`LOAD_BYTES_FREE`].
+    /// Starts reading on the blocking pool: a full step if `memory` grants a permit, otherwise
+    /// [`LOAD_BYTES_FREE`].
     pub fn load(&self, memory: &AnswerMemory) -> Loading {
         let step = self.len.min(STEP_BYTES);
         let permit = memory.try_take(step);
@@ -70,8 +70,9 @@ struct Loaded {
 }
 
 impl Loading {
-    /// Offers what was read to the socket, once: the bytes that it took, which may be none. The rest is in the page cache by now, and
-    /// is not kept for a peer that may never take it. Not to be polled again after that.
+    /// Makes one attempt to write the loaded bytes and returns how many the socket accepted,
+    /// possibly zero. The rest is dropped, since it is now in the page cache and the client may
+    /// never read it. Must not be polled after completion.
     pub fn poll_write(
         &mut self,
         stream: &TcpStream,
@@ -85,14 +86,15 @@ impl Loading {
     }
 }
 
-/// Writes the next step of `run` if it is in the page cache: bytes the socket took, `None` if the disk must be asked.
+/// Sends the next step of `range` with `sendfile` if it is in the page cache. Returns the bytes
+/// sent, or `None` if it must be read from disk.
 pub fn poll_lend(
     run: &FileRun,
     stream: &mut TcpStream,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<Option<usize>>> {
     loop {
-        // Nothing is looked up or read for a socket that takes nothing.
+        // Do no work until the socket is writable.
         ready!(stream.poll_write_ready(cx))?;
         let len = run.len.min(STEP_BYTES);
         match run.file.cached(run.position, len) {
@@ -100,14 +102,14 @@ pub fn poll_lend(
             Ok(Cached::Part) => return Poll::Ready(Ok(None)),
             Ok(Cached::Unknown) | Err(_) => return poll_copy(run, stream, cx),
         }
-        // The pages are lent, not copied: a third less work than a read and a write.
+        // Zero-copy takes a third less CPU than a read and a write.
         let lend = || run.file.send_to(stream.as_fd(), run.position, len);
         match stream.try_io(Interest::WRITABLE, lend) {
             Ok(0) => return Poll::Ready(Err(cut_short())),
             Ok(sent) => return Poll::Ready(Ok(Some(sent))),
-            // The socket is full, which its readiness now says too.
+            // The socket is full, and `try_io` has cleared its readiness.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            // A file system that cannot lend pages.
+            // The file system does not support `sendfile`.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 return poll_copy(run, stream, cx);
             }
@@ -116,7 +118,8 @@ pub fn poll_lend(
     }
 }
 
-/// As [`poll_lend`], with a copy: where pages may not be lent, or the system does not tell what it has cached.
+/// Like [`poll_sendfile`], but copies. Used if zero-copy is not permitted or the system does not
+/// report page cache residency.
 pub fn poll_copy(
     run: &FileRun,
     stream: &mut TcpStream,
@@ -126,8 +129,9 @@ pub fn poll_copy(
     SCRATCH.with_borrow_mut(|scratch| {
         scratch.resize(STEP_BYTES, 0);
         let step = &mut scratch[..run.len.min(STEP_BYTES)];
-        // Some kernels return 0 for a non-blocking read anywhere in a file, and a seccomp filter may
-        // refuse the call. The blocking read decides whether the file has ended or failed.
+        // Some kernels return 0 for a non-blocking read anywhere in a file, and a seccomp filter
+        // may reject the call. The blocking read then determines whether the file has ended or
+        // failed.
         let Ok(Some(read @ 1..)) = run.file.read_resident_at(step, run.position) else {
             return Poll::Ready(Ok(None));
         };
@@ -135,10 +139,7 @@ pub fn poll_copy(
     })
 }
 
-/// The announced length can no longer be kept.
+/// The response can no longer have the length that its frame announced.
 fn cut_short() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::UnexpectedEof,
-        "a segment is shorter than what was to be sent of it",
-    )
+    io::Error::new(io::ErrorKind::UnexpectedEof, "a segment is shorter than the range being sent")
 }

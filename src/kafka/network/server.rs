@@ -1,4 +1,4 @@
-//! All listeners and connections of a broker.
+//! Accepts connections on all listeners and tracks the open ones.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,13 +26,14 @@ use crate::env::{Shutdown, descriptor_limit, spawn};
 use crate::kafka::api_table::Route;
 use crate::kafka::handler::Peer;
 
-/// After `accept` found no descriptor or memory: the next try, unless a connection ends before.
+/// The backoff after `accept` ran out of file descriptors or memory. A closing connection ends it
+/// early.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
-/// After connections were told to end at once: they need no more than a turn each.
+/// How long to wait for aborted connections, each of which needs only one poll.
 const ABORT_WAIT: Duration = Duration::from_secs(1);
 
-/// A running front end.
+/// A running socket server.
 #[derive(Debug)]
 pub struct Server {
     stop: Shutdown,
@@ -40,7 +41,7 @@ pub struct Server {
     connections: Arc<Connections>,
 }
 
-/// What acceptors and connections share.
+/// The state shared by acceptors and connections.
 #[derive(Debug)]
 struct Connections {
     broker: Arc<Broker>,
@@ -49,7 +50,7 @@ struct Connections {
     complaints: Complaints,
     next_id: AtomicU64,
     open: DashMap<u64, Arc<Control>>,
-    /// Told whenever one ends.
+    /// Notified whenever a connection closes.
     ended: Notify,
 }
 
@@ -82,25 +83,26 @@ pub fn serve(bound: Bound, broker: Arc<Broker>) -> Server {
 }
 
 impl Server {
-    /// Stops accepting, lets connections answer what they have begun for at most `within`, then ends them. Fetches that wait
-    /// for data are not waited for.
+    /// Stops accepting, lets connections complete their in-flight requests for at most `timeout`,
+    /// then closes them. Delayed fetches are not waited for.
     pub async fn stop(self, within: Duration) {
         self.stop.request();
         for acceptor in self.acceptors {
-            // It ends by its own `select`; a panic in it has been reported when it happened.
+            // The acceptor exits on the shutdown signal. A panic in it has already been reported.
             let _ = acceptor.await;
         }
         self.connections.ask(Wish::Finish);
         let clock = &self.connections.broker.env.clock;
         if clock.timeout(within, self.connections.all_ended()).await.is_err() {
-            tracing::warn!(?within, "connections with unanswered requests are closed");
+            tracing::warn!(timeout = ?within, "shutdown timed out; closing connections with in-flight requests");
             self.connections.ask(Wish::Abort);
-            // A task that does not end within this time is stuck in a handler; the process goes on without it.
+            // A task that has not exited by then is stuck in a handler, and shutdown continues
+            // without it.
             let _ = clock.timeout(ABORT_WAIT, self.connections.all_ended()).await;
         }
     }
 
-    /// Open connections.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.connections.open.len()
     }
@@ -130,7 +132,7 @@ impl Connections {
         }
     }
 
-    /// A connection that comes too fast waits, and those behind it with it.
+    /// Delays a connection that exceeds the creation rate, and with it those in the backlog.
     async fn hold_back(&self, listener: usize) {
         let wait = self.creation_rate.arrive(listener);
         if !wait.is_zero() {
@@ -139,14 +141,15 @@ impl Connections {
         }
     }
 
-    /// The peer gave up in the backlog: the next one. No descriptors or memory: wait for some to come free, without spinning.
+    /// Handles an `accept` error. If the client aborted, retries at once. If file descriptors or
+    /// memory are exhausted, backs off instead of spinning.
     async fn pause_after(&self, error: io::Error) {
         use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
         if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) {
             return;
         }
         self.complaints.waiting(Cause::NotAccepted, &NotAccepted(error));
-        // Either way the next accept shows how things are.
+        // Retry in either case.
         let _ = self.broker.env.clock.timeout(ACCEPT_PAUSE, self.ended.notified()).await;
     }
 
@@ -170,7 +173,7 @@ impl Connections {
         let connections = Arc::clone(self);
         self.broker.metrics.connections_accepted.increment();
         self.broker.metrics.connections.increment();
-        // Not joined: a panic ends inside `run`, and `open` tells when the task has ended.
+        // The task is not joined: `run` catches panics, and `open` shows when it has exited.
         spawn(async move {
             let end = connection.run().await;
             connections.log(address, &end);
@@ -216,7 +219,7 @@ impl Connections {
     }
 }
 
-/// True if the peer or the network ended the connection, rather than a file that was being sent.
+/// True if the error came from the client or the network, not from a file being sent.
 fn is_network_error(error: &io::Error) -> bool {
     use io::ErrorKind::*;
     matches!(
@@ -233,12 +236,12 @@ fn is_network_error(error: &io::Error) -> bool {
 }
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {
-    // Replies are written whole; waiting for more to send with them would only delay them.
+    // Responses are written whole, so Nagle's algorithm would only delay them.
     stream.set_nodelay(true)?;
     SockRef::from(stream).set_keepalive(true)
 }
 
-/// What the system said instead of giving a connection.
+/// An error from `accept`.
 #[derive(Debug, thiserror::Error)]
-#[error("a connection cannot be accepted: {0}")]
+#[error("failed to accept a connection: {0}; retrying")]
 struct NotAccepted(io::Error);
