@@ -1,0 +1,217 @@
+//! Generates `docs/metrics.md` from a scrape of a running broker, and checks that it is current.
+
+#![expect(clippy::disallowed_methods, reason = "the page and the sources are repository files")]
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::Path;
+
+use bytes::{BufMut, BytesMut};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest, ProduceRequest,
+    RequestHeader, TopicName,
+};
+use kafka_protocol::protocol::{Encodable, Request, StrBytes};
+use regex::Regex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::{StartArgs, start};
+use crate::config::{Sources, load};
+use crate::env::Env;
+use crate::log::builder::{BatchBuilder, BatchTemplate};
+
+const HEAD: &str = "\
+# Metrics reference
+
+This page is generated from a scrape of a running broker by `src/app/metrics_page.rs`.
+
+Set `highwater.http.listen`, for example to `127.0.0.1:9644`, and scrape `/metrics`. The response is in the Prometheus text
+format.
+
+- A histogram has `_bucket`, `_sum` and `_count` series, with buckets from 50 microseconds to 10 seconds.
+- Series by `api` and `version` appear after the first such request.
+- Partition offsets and sizes appear once the partition's log has been opened. A scrape opens no logs.
+- `highwater.metrics.group.series.max` limits the series by `consumergroup`.
+- Group and transaction metrics are omitted if the coordinators do not respond within five seconds, for example while they
+  load. `highwater_consumergroups_complete` and `highwater_transactions_complete` are then 0.
+";
+
+/// The name prefix, title and introduction of each section.
+const SECTIONS: [(&str, &str, &str); 3] = [
+    (
+        "kafka_",
+        "Kafka-compatible metrics",
+        "These have the names used by the JMX exporter and kafka_exporter, so existing dashboards work.",
+    ),
+    ("highwater_", "Highwater metrics", "These are specific to Highwater."),
+    ("process_", "Process metrics", "These are the standard Prometheus process metrics."),
+];
+
+/// A family with one of these labels has no fixed set of label values.
+const UNBOUNDED_LABELS: [&str; 5] = ["address", "api", "consumergroup", "topic", "version"];
+
+#[derive(Debug, Default)]
+struct Family {
+    kind: String,
+    help: String,
+    /// Each label with its values, in order of appearance.
+    labels: Vec<(String, Vec<String>)>,
+    has_samples: bool,
+}
+
+#[tokio::test]
+async fn metrics_page_is_complete_and_up_to_date() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let families = parse(&scrape_active_broker().await);
+    for (name, family) in &families {
+        assert!(family.has_samples, "{name} has no sample, so its labels are unknown");
+        assert!(SECTIONS.iter().any(|(prefix, ..)| name.starts_with(prefix)), "{name}");
+    }
+    for name in names_in_sources(&root.join("src/gateway")) {
+        assert!(families.contains_key(&name), "{name} is missing from the scrape");
+    }
+    let (path, page) = (root.join("docs/metrics.md"), render(&families));
+    if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {
+        std::fs::write(&path, &page).expect("docs/metrics.md can be written");
+    }
+    assert!(
+        std::fs::read_to_string(path).expect("docs/metrics.md") == page,
+        "docs/metrics.md is stale; regenerate it by running this test with HIGHWATER_WRITE_DOCS=1"
+    );
+}
+
+/// Scrapes a broker that has a topic, a record and a lagging group, so every family has a sample.
+async fn scrape_active_broker() -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = [
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("highwater.http.listen", "127.0.0.1:0"),
+        ("log.dirs", directory.path().to_str().unwrap()),
+        ("offsets.topic.num.partitions", "1"),
+    ];
+    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    let running = start(StartArgs { env: Env::system(), settings }).await.unwrap();
+    produce_and_commit(&mut TcpStream::connect(running.addresses()[0]).await.unwrap()).await;
+
+    let mut http = TcpStream::connect(running.http_address().unwrap()).await.unwrap();
+    http.write_all(b"GET /metrics HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    http.read_to_string(&mut response).await.unwrap();
+    running.stop().await.unwrap();
+    response.split_once("\r\n\r\n").expect("an HTTP response").1.to_owned()
+}
+
+async fn produce_and_commit(stream: &mut TcpStream) {
+    let name = || TopicName(StrBytes::from_static_str("orders"));
+    let group = StrBytes::from_static_str("billing");
+
+    let topic = CreatableTopic::default().with_name(name());
+    let topic = topic.with_num_partitions(1).with_replication_factor(1);
+    call(stream, 4, CreateTopicsRequest::default().with_topics(vec![topic])).await;
+
+    let mut batch = BatchBuilder::new(BatchTemplate::default());
+    batch.append(Env::system().clock.wall(), None, Some(b"value"));
+    let records = PartitionProduceData::default().with_records(Some(batch.build().unwrap().into()));
+    let topic = TopicProduceData::default().with_name(name()).with_partition_data(vec![records]);
+    let produce = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000);
+    call(stream, 7, produce.with_topic_data(vec![topic])).await;
+
+    call(stream, 2, FindCoordinatorRequest::default().with_key(group.clone())).await;
+    let offsets = vec![OffsetCommitRequestPartition::default()];
+    let topic = OffsetCommitRequestTopic::default().with_name(name()).with_partitions(offsets);
+    let commit = OffsetCommitRequest::default().with_group_id(GroupId(group));
+    call(stream, 7, commit.with_topics(vec![topic])).await;
+}
+
+/// Sends a request and discards its response. A failure shows up as a family without samples.
+async fn call<R: Request>(stream: &mut TcpStream, version: i16, request: R) {
+    let header = RequestHeader::default().with_request_api_key(R::KEY);
+    let mut body = BytesMut::new();
+    header.with_request_api_version(version).encode(&mut body, R::header_version(version)).unwrap();
+    request.encode(&mut body, version).unwrap();
+    let mut frame = BytesMut::new();
+    frame.put_u32(body.len().try_into().unwrap());
+    frame.put(body);
+    stream.write_all(&frame).await.unwrap();
+    let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
+    stream.read_exact(&mut response).await.unwrap();
+}
+
+fn parse(scrape: &str) -> BTreeMap<String, Family> {
+    let label = Regex::new(r#"(\w+)="([^"]*)""#).unwrap();
+    let mut families = BTreeMap::new();
+    for block in scrape.split("# HELP ").skip(1) {
+        let mut lines = block.lines();
+        let (name, help) = lines.next().and_then(|line| line.split_once(' ')).expect("HELP");
+        let (_, kind) = lines.next().and_then(|line| line.rsplit_once(' ')).expect("TYPE");
+        let mut family = Family { kind: kind.into(), help: help.into(), ..Family::default() };
+        for sample in lines {
+            family.has_samples = true;
+            for (_, [key, value]) in label.captures_iter(sample).map(|found| found.extract()) {
+                family.add_label(key, value);
+            }
+        }
+        assert!(families.insert(name.to_owned(), family).is_none(), "{name} is exposed twice");
+    }
+    families
+}
+
+impl Family {
+    fn add_label(&mut self, key: &str, value: &str) {
+        if key == "le" {
+            return;
+        }
+        match self.labels.iter_mut().find(|(known, _)| known == key) {
+            Some((_, values)) if values.iter().any(|known| known == value) => {}
+            Some((_, values)) => values.push(value.to_owned()),
+            None => self.labels.push((key.to_owned(), vec![value.to_owned()])),
+        }
+    }
+
+    fn describe_labels(&self) -> String {
+        let is_unbounded = self.labels.iter().any(|(key, _)| UNBOUNDED_LABELS.contains(&&**key));
+        let describe = |(key, values): &(String, Vec<String>)| match is_unbounded {
+            true => format!("`{key}`"),
+            false => format!("`{key}`: {}", values.join(", ")),
+        };
+        self.labels.iter().map(describe).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// Finds the metric names that are string literals under `directory`. This catches a family that
+/// is exposed only in a state which the scraped broker is not in.
+fn names_in_sources(directory: &Path) -> Vec<String> {
+    let literal = Regex::new(r#""((?:highwater|kafka|process)_[a-z_]+)""#).unwrap();
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            names.extend(names_in_sources(&path));
+        } else {
+            let source = std::fs::read_to_string(path).unwrap();
+            names.extend(literal.captures_iter(&source).map(|found| found[1].to_owned()));
+        }
+    }
+    names
+}
+
+fn render(families: &BTreeMap<String, Family>) -> String {
+    let mut page = HEAD.to_owned();
+    for (prefix, title, introduction) in SECTIONS {
+        write!(page, "\n## {title}\n\n{introduction}\n\n").unwrap();
+        page.push_str("| name | type | labels | description |\n|---|---|---|---|\n");
+        for (name, family) in families.iter().filter(|(name, _)| name.starts_with(prefix)) {
+            let Family { kind, help, .. } = family;
+            writeln!(page, "| `{name}` | {kind} | {} | {help} |", family.describe_labels())
+                .unwrap();
+        }
+    }
+    page
+}
