@@ -1,10 +1,30 @@
-//! The composition root: from settings to a running broker and back.
+//! Starts and stops a broker.
 //!
-//! Start: ports bound → log directories and metadata understood → both claimed (formatted if new) → broker → connections
-//! accepted. A taken port, or a directory that cannot be served, so ends the start before anything was changed. Stop is the reverse. Everything that waits for the disk runs
-//! on the blocking pool.
+//! [`start`] binds the ports, validates the log directories and the metadata, opens them
+//! (formatting new ones), and then accepts connections. A port that is in use or an unsupported
+//! directory therefore fails startup before anything on disk has changed. [`Running::stop`]
+//! reverses these steps. All disk I/O runs on Tokio's blocking pool.
+//!
+//! ```no_run
+//! use highwater::app::{self, StartArgs};
+//! use highwater::config::{self, Sources};
+//! use highwater::env::Env;
+//!
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let flags = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dirs", "/tmp/my-broker")];
+//! let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+//! let settings = config::load(Sources { flags, ..Sources::default() })?.settings;
+//!
+//! let running = app::start(StartArgs { env: Env::system(), settings }).await?;
+//! println!("bootstrap.servers={}", running.addresses()[0]);
+//! running.stop().await?;
+//! # Ok(())
+//! # }
+//! ```
 
 mod directories;
+#[cfg(test)]
+mod metrics_page;
 mod understanding;
 mod unenforced;
 
@@ -22,52 +42,60 @@ use crate::metadata::{ConfigResource, Endpoint, Image, OpenMetadataError};
 use crate::observe::{Health, Metrics, Phase};
 use crate::storage::OpenDirectoryError;
 
+#[doc(hidden)]
 pub use understanding::{Claimed, Understanding};
 
-/// After a stop was asked for: how long requests that have begun may take to be answered. Container runtimes kill ten seconds after
-/// they asked; the rest of it is for the disk.
+/// How long shutdown waits for in-flight requests to complete.
+///
+/// Container runtimes kill a process ten seconds after SIGTERM; the rest of that time is left for
+/// syncing the logs.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// Of so many parts of the memory that the system allows, the budget may have [`BUDGET_PARTS`].
+/// The memory budget is capped at `BUDGET_PARTS / LIMIT_PARTS` of the cgroup memory limit.
 const LIMIT_PARTS: u64 = 8;
 const BUDGET_PARTS: u64 = 3;
-/// What waits in sockets counts against the limit too, and the system would let each grow to several MiB: it may from this limit on.
+/// Below this memory limit, socket buffers get a fixed size. They count against the limit, and the
+/// kernel would let each grow to several MiB.
 const ROOMY_LIMIT_BYTES: u64 = 1 << 30;
-/// Of sockets below it: Kafka's default.
+/// The fixed socket buffer size, which is Kafka's default.
 const SOCKET_BUFFER_BYTES: i32 = 100 << 10;
 
-/// What a broker starts from.
+/// The arguments of [`start`].
 #[derive(Debug)]
 pub struct StartArgs {
-    /// Clock, random numbers, files.
+    /// The clock, random source and file system; normally [`Env::system`].
     pub env: Env,
-    /// As loaded.
+    /// The settings, as returned by [`config::load`](crate::config::load()).
     pub settings: BrokerSettings,
 }
 
-/// Why the broker did not start.
+/// Why the broker failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A log directory cannot be used: held by another process, of another node, damaged, unreadable.
+    /// A log directory is locked by another process, belongs to another node, or is corrupt or
+    /// unreadable.
     #[error(transparent)]
     Directory(#[from] OpenDirectoryError),
-    /// A listener cannot be bound.
+    /// A Kafka listener cannot be bound.
     #[error(transparent)]
     Listener(#[from] BindError),
-    /// The HTTP port cannot be bound.
+    /// The HTTP listener cannot be bound.
     #[error("the HTTP port {address} cannot be bound: {source}")]
     Http {
-        /// As configured.
+        /// The configured address.
         address: String,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The metadata log cannot be used.
+    /// The metadata log is unreadable, corrupt or not supported.
     #[error(transparent)]
     Metadata(#[from] OpenMetadataError),
 }
 
-/// A running broker. Dropping it without [`Running::stop`] leaves the log directories as a crash would.
+/// A running broker.
+///
+/// Dropping it without calling [`Running::stop`] leaves the log directories as a crash would, and
+/// the next startup recovers them.
 #[derive(Debug)]
 pub struct Running {
     broker: Arc<Broker>,
@@ -78,7 +106,11 @@ pub struct Running {
     shutdown: Shutdown,
 }
 
-/// Starts a broker; it answers once this returns. Called inside the async runtime that it will run on.
+/// Starts a broker on the current Tokio runtime. It accepts requests once this returns.
+///
+/// # Errors
+///
+/// Fails if a port cannot be bound, or if the log directories or the metadata log cannot be opened.
 pub async fn start(args: StartArgs) -> Result<Running, StartError> {
     let StartArgs { env, settings } = args;
     let health = Arc::new(Health::default());
@@ -102,42 +134,52 @@ pub async fn start(args: StartArgs) -> Result<Running, StartError> {
     Ok(Running { broker, server, gateway, addresses, health, shutdown })
 }
 
-/// Has the files written that only a later Kafka reads, now that the broker answers.
+/// Writes the metadata files that only Kafka needs, in the background so as not to delay startup.
 fn settle_metadata(broker: &Arc<Broker>) {
     let metadata = Arc::clone(&broker.metadata);
     drop(env::spawn_blocking(move || {
         if let Err(error) = metadata.settle() {
-            tracing::warn!(%error, "files beside the metadata log are not written; kafka makes them anew");
+            tracing::warn!(%error, "failed to write the auxiliary files of the metadata log; only Kafka needs them, and it recreates them");
         }
     }));
 }
 
 impl Running {
-    /// The addresses of the Kafka listeners, in the order of the settings.
+    /// Returns the bound addresses of the Kafka listeners, in the order of the settings.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// The address of the HTTP port, if there is one.
+    /// Returns the bound address of the HTTP listener, if it is enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.gateway.as_ref().map(Gateway::address)
     }
 
-    /// What it serves.
+    /// Returns the broker's internals, which are not part of the documented API.
+    #[doc(hidden)]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
 
-    /// Completes when the broker cannot go on by itself: no log directory is left. Cancel safe.
+    /// Completes when the broker has failed and must be stopped, because no log directory is
+    /// online. Cancel safe.
     pub async fn failed(&self) {
         self.shutdown.requested().await;
     }
 
-    /// Stops: no new connections, begun requests are answered, everything is synced, the stop is marked as clean. Takes
-    /// [`ANSWER_WITHIN`] at most for the answers, and what the disk needs for the rest.
+    /// Shuts down cleanly: stops accepting connections, completes in-flight requests, syncs all
+    /// logs and writes the clean shutdown marker.
+    ///
+    /// Waits at most [`DRAIN_TIMEOUT`] for the requests, and as long as the disk needs for the
+    /// rest.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a log directory or the metadata log cannot be synced and closed. The next startup
+    /// then runs recovery.
     pub async fn stop(self) -> Result<(), CloseError> {
         self.health.enter(Phase::Stopping);
-        // Members that wait for others to join would hold the stop up.
+        // Group members waiting for a rebalance would delay the shutdown.
         self.broker.stop_groups();
         self.broker.stop_transactions();
         self.server.stop(ANSWER_WITHIN).await;
@@ -150,7 +192,7 @@ impl Running {
     }
 }
 
-/// Runs work that waits for the disk.
+/// Runs `work` on the blocking pool, propagating its panic.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
@@ -160,7 +202,8 @@ async fn blocking<T: Send + 'static>(
     }
 }
 
-/// Claims what was understood and opens a broker on it, without any front end.
+/// Claims the validated directories and opens a broker on them, without any listener.
+#[doc(hidden)]
 pub async fn open_understood(
     env: Env,
     understanding: Understanding,
@@ -199,18 +242,20 @@ async fn bind_gateway(settings: &BrokerSettings) -> Result<Option<BoundGateway>,
     }
 }
 
-/// Settings whose budget leaves room for everything else where the system kills whoever takes more than `limit_bytes`: code,
-/// stacks, and what freed memory leaves in gaps.
+/// Adapts `settings` to a hard memory limit, such as that of [`env::memory_limit`].
+///
+/// Caps the memory budget at three eighths of `limit_bytes`, leaving the rest for code, stacks and
+/// heap fragmentation. Below 1 GiB it also gives socket buffers a fixed size.
 pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -> BrokerSettings {
     let mut settings = BrokerSettings { memory_limit_bytes: limit_bytes, ..settings };
     let Some(limit) = limit_bytes else { return settings };
     let most = usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX);
     if settings.memory_bytes > most {
         tracing::info!(
-            asked = settings.memory_bytes,
+            configured = settings.memory_bytes,
             budget = most,
             limit,
-            "highwater.memory.bytes is lowered to what the limit of the control group leaves room for"
+            "lowering highwater.memory.bytes to fit the cgroup memory limit"
         );
         settings.memory_bytes = most;
     }
@@ -222,14 +267,17 @@ pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -
     settings
 }
 
-/// Most threads of the blocking pool; further work waits in its queue, a few pieces for each connection. Those that recover logs come
-/// on top, since they keep theirs for long.
+/// Returns the recommended size limit for Tokio's blocking pool.
+///
+/// Further work waits in the pool's queue, at most a few items per connection. Recovery threads are
+/// added on top, because they are occupied for a long time.
 pub fn blocking_threads_max(settings: &BrokerSettings) -> usize {
     let recovering = settings.num_recovery_threads_per_data_dir * settings.log_dirs.len();
     settings.serving_threads() + recovering
 }
 
-/// What was changed while an earlier life of the broker ran, and can be changed only at a start.
+/// Applies the dynamic broker configs stored in the metadata, including those that only take effect
+/// at startup.
 fn with_overrides(settings: &BrokerSettings, image: &Image) -> BrokerSettings {
     let of_this_broker = image.overrides(&ConfigResource::Broker(settings.node_id));
     let of_all_brokers = image.overrides(&ConfigResource::ClusterDefault);

@@ -1,7 +1,7 @@
-//! The process: arguments, logging, runtime, signals, exit code.
+//! The `highwater` binary: arguments, logging, runtime, signals and exit code.
 //!
-//! Exit codes: 0 after a stop that was asked for, 1 if something failed while starting, running or stopping, 2 if the command line or
-//! the configuration is wrong.
+//! The exit code is 0 after a requested shutdown, 1 after a failure during startup, operation or
+//! shutdown, and 2 for an invalid command line or configuration.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -16,46 +16,47 @@ use highwater::observe::{self, Logging};
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Exit code for a command line or a configuration that is wrong.
+/// The exit code for an invalid command line or configuration.
 const USAGE: u8 = 2;
 
-/// A clean stop that takes longer than this is given up: the next start recovers.
-const STOP_WITHIN: Duration = Duration::from_secs(60);
+/// A clean shutdown is abandoned after this time, and the next startup runs recovery.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Signals that follow the first within this time are taken for copies of it: `timeout` and some
+/// Signals within this time of the first are treated as duplicates, because `timeout` and some
 /// supervisors signal both the process and its group.
 const REPEATED_SIGNAL_GRACE: Duration = Duration::from_secs(1);
 
-/// How long the broker waits for standard output or standard error to take a line.
-const WRITE_WITHIN: Duration = Duration::from_secs(1);
+/// How long the broker waits for a write to standard output or standard error.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Stack of a thread: the deepest call of the broker needs a few KiB, and only touched pages count.
+/// The stack size of each thread. The deepest call needs a few KiB, and only touched pages use
+/// memory.
 const STACK_BYTES: usize = 1024 * 1024;
 
-/// Blocking threads end after this time without work, so that an idle broker holds none.
+/// Blocking threads exit after this idle time, so that an idle broker has none.
 const BLOCKING_IDLE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     let env = Env::system();
     let arguments = CommandLine::parse();
-    let ended = match arguments.command {
+    let result = match arguments.command {
         Some(command) => run_command(command),
         None => run_broker(&env, &arguments.broker).or_else(|failure| {
             write_line(io::stderr, format!("highwater: {}", failure.text));
             Ok(ExitCode::from(failure.code))
         }),
     };
-    match ended {
+    match result {
         Ok(code) => code,
         Err(failure) => {
-            // Nobody is left to tell if even this fails.
+            // If writing to standard error fails, there is nowhere left to report it.
             let _ = writeln!(io::stderr(), "highwater: {}", failure.text);
             ExitCode::from(failure.code)
         }
     }
 }
 
-/// Why the process ends, and how.
+/// An error message and the exit code for it.
 struct Failure {
     code: u8,
     text: String,
@@ -82,21 +83,21 @@ fn run_broker(env: &Env, arguments: &BrokerArguments) -> Result<ExitCode, Failur
     observe::log_panics();
     log_notes(&loaded);
     if let Err(error) = env::raise_descriptor_limit() {
-        tracing::warn!(%error, "the limit of open files cannot be raised");
+        tracing::warn!(%error, "failed to raise the open file limit; continuing with the current limit");
     }
     let settings = app::within_memory_limit(loaded.settings, env::memory_limit());
-    // Before there are threads: each would get an arena.
+    // This must run before threads are spawned, because each would get its own arena.
     env::bound_allocator(settings.memory_bytes);
     let runtime = runtime(&settings)
-        .map_err(|e| Failure::new(1, format!("the runtime cannot start: {e}")))?;
-    let ended = runtime.block_on(serve(env, settings));
-    // Whatever still runs now has outlived the time that a stop may take.
+        .map_err(|e| Failure::new(1, format!("failed to start the async runtime: {e}")))?;
+    let result = runtime.block_on(serve(env, settings));
+    // Do not wait for tasks that have outlived the shutdown timeout.
     runtime.shutdown_background();
     drop(logging);
-    ended
+    result
 }
 
-/// RUST_LOG goes before the setting, as in every Rust program.
+/// `RUST_LOG` takes precedence over `highwater.log.level`.
 fn start_logging(settings: &BrokerSettings) -> Result<Logging, Failure> {
     let (origin, filter) = match std::env::var("RUST_LOG") {
         Ok(filter) => ("RUST_LOG", filter),
@@ -128,10 +129,10 @@ fn log_notes(loaded: &Loaded) {
     }
 }
 
-/// Starts, says so, serves until a signal or a failure, stops.
+/// Runs the broker until a signal or a fatal failure, then shuts it down.
 async fn serve(env: &Env, settings: BrokerSettings) -> Result<ExitCode, Failure> {
     let failed = |e| Failure::new(1, e);
-    // Before the start: a signal during a long one must not be lost.
+    // Install the handlers first, so that a signal during a long startup is not lost.
     let mut signals = Signals::new().map_err(|e| Failure::new(1, e))?;
     let durability = settings.topic_defaults.durability;
     let running = app::start(StartArgs { env: env.clone(), settings })
@@ -151,18 +152,18 @@ async fn serve(env: &Env, settings: BrokerSettings) -> Result<ExitCode, Failure>
 async fn stop(clock: &dyn Clock, running: Running, signals: &mut Signals) -> Result<(), Failure> {
     tokio::select! {
         stopped = running.stop() => {
-            stopped.map_err(|e| Failure::new(1, format!("no clean stop, the next start recovers: {e}")))?;
+            stopped.map_err(|e| Failure::new(1, format!("clean shutdown failed; the next startup will run recovery: {e}")))?;
             tracing::info!("stopped");
             Ok(())
         }
-        name = signals.repeated(clock) => Err(Failure::new(1, format!("{name} again: ended without a clean stop"))),
-        () = clock.sleep(STOP_WITHIN) => {
-            Err(Failure::new(1, format!("not stopped after {STOP_WITHIN:?}: ended without a clean stop")))
+        name = signals.repeated(clock) => Err(Failure::new(1, format!("received {name} again; exiting without a clean shutdown"))),
+        () = clock.sleep(SHUTDOWN_TIMEOUT) => {
+            Err(Failure::new(1, format!("shutdown timed out after {SHUTDOWN_TIMEOUT:?}; exiting without a clean shutdown")))
         }
     }
 }
 
-/// The one line that says where the broker is, whatever the log level.
+/// Prints the startup line with the broker's addresses, regardless of the log level.
 fn announce(env: &Env, running: &Running, durability: Durability) {
     let listed = |items: Vec<String>| items.join(", ");
     let settings = &running.broker().settings;
@@ -185,8 +186,8 @@ fn announce(env: &Env, running: &Running, durability: Durability) {
     write_line(io::stdout, line);
 }
 
-/// Writes a line on a thread of its own, so that a stream that is full, closed or not read can
-/// neither end the broker nor keep it from handling signals.
+/// Writes a line from a separate thread, so that a full, closed or unread stream can neither kill
+/// the broker nor block signal handling.
 fn write_line<W: Write + 'static>(stream: fn() -> W, line: String) {
     let write = move || drop(stream().write_all(format!("{line}\n").as_bytes()));
     let (done, finished) = mpsc::channel::<()>();
@@ -196,7 +197,7 @@ fn write_line<W: Write + 'static>(stream: fn() -> W, line: String) {
         drop(done);
     });
     match spawned {
-        Ok(_) => finished.recv_timeout(WRITE_WITHIN).unwrap_or(()),
+        Ok(_) => finished.recv_timeout(WRITE_TIMEOUT).unwrap_or(()),
         Err(_) => write(),
     }
 }
@@ -219,7 +220,7 @@ impl Signals {
         })
     }
 
-    /// The name of the next one. Cancel safe.
+    /// Waits for the next signal and returns its name. Cancel safe.
     async fn next(&mut self) -> &'static str {
         let hangup = self.hangup.as_mut();
         tokio::select! {
@@ -229,16 +230,16 @@ impl Signals {
         }
     }
 
-    /// The name of a second signal that asks to abandon the clean stop. SIGHUP never does: it
-    /// only says that the terminal has gone.
+    /// Waits for a second signal, which aborts the clean shutdown, and returns its name. SIGHUP
+    /// does not count, because it only means that the terminal has closed.
     async fn repeated(&mut self, clock: &dyn Clock) -> &'static str {
         self.hangup = None;
-        let copies = async {
+        let duplicates = async {
             loop {
                 self.next().await;
             }
         };
-        let _: Result<(), _> = clock.timeout(REPEATED_SIGNAL_GRACE, copies).await;
+        let _: Result<(), _> = clock.timeout(REPEATED_SIGNAL_GRACE, duplicates).await;
         self.next().await
     }
 }

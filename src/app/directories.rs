@@ -1,15 +1,19 @@
-//! What is wrong with a log directory, and what a start makes of it.
+//! Classifies log directory problems at startup, as Kafka does.
 //!
-//! | what is wrong | what happens, as in Kafka |
+//! | problem | result |
 //! |---|---|
-//! | it cannot be made, read, locked for lack of permissions or written; its `meta.properties` is damaged | its partitions are offline, the others are served; the end of the start for the one with the metadata |
-//! | it belongs to another node or cluster; another process holds it; it is named twice, also by two paths | the start ends: nothing was changed in any of them |
-//! | it is missing or empty | it is formatted; the start ends if it is the one for the metadata and another is formatted |
+//! | I/O error, missing permissions, corrupt `meta.properties` | its partitions are offline (1) |
+//! | of another node or cluster, locked, listed twice | startup fails; nothing is changed |
+//! | missing or empty | it is formatted (2) |
+//!
+//! 1. Startup fails if it is the metadata directory.
+//! 2. Startup fails if it is the metadata directory and another directory is already formatted.
 
 use crate::env::LockError;
 use crate::storage::{FoundDirectory, OpenDirectoryError};
 
-/// What takes a directory offline; the rest are mistakes of an operator, who must hear of them before anything is written.
+/// True for errors that take a directory offline. The others are configuration mistakes, which must
+/// be reported before anything is written.
 pub(super) fn is_failure_of_disk(error: &OpenDirectoryError) -> bool {
     match error {
         _ if error.is_out_of_descriptors() => false,
@@ -23,8 +27,9 @@ pub(super) fn is_failure_of_disk(error: &OpenDirectoryError) -> bool {
     }
 }
 
-/// The metadata directory, the first, is formatted before any other. If only others are, its disk
-/// is not mounted or was replaced, and formatting it would serve an empty cluster under the old id.
+/// The metadata directory comes first and is formatted before any other. If only others are
+/// formatted, its disk is unmounted or was replaced, and formatting it would start an empty cluster
+/// under the old id.
 pub(super) fn refuse_lost_metadata(
     directories: &[FoundDirectory],
 ) -> Result<(), OpenDirectoryError> {
@@ -41,7 +46,8 @@ pub(super) fn refuse_lost_metadata(
     Err(OpenDirectoryError::CannotServe { path: directories[0].path().to_owned(), reason })
 }
 
-/// A process may lock a file twice, so the lock does not show that two paths lead to one directory; its id does.
+/// Rejects two paths to the same directory. A process may lock a file twice, so this compares
+/// directory ids.
 pub(super) fn refuse_repeated(directories: &[FoundDirectory]) -> Result<(), OpenDirectoryError> {
     for (number, second) in directories.iter().enumerate() {
         let same = directories[..number].iter().find(|first| {

@@ -1,7 +1,7 @@
-//! What a start, or `highwater check`, understands of the log directories before anything in them is changed.
+//! The read-only checks that startup and `highwater check` run before changing a log directory.
 //!
-//! [`Understanding::read`] locks and reads all directories and the metadata in one of them, and refuses what cannot be served.
-//! [`Understanding::claim`] then begins a new life of the node.
+//! [`Preflight::read`] locks and reads all directories and the metadata log, and rejects anything
+//! unsupported. [`Preflight::claim`] then opens them for writing.
 
 use std::path::Path;
 
@@ -14,34 +14,35 @@ use crate::metadata::{FoundMetadata, Image, MetadataStore, OpenMetadata, Serving
 use crate::storage::{FoundDirectory, LogDirectory, MetaProperties, OpenDirectoryError};
 use crate::types::{BrokerId, DirectoryId};
 
-/// A node's directories, understood and unchanged.
+/// A node's directories, locked and validated but not modified.
 #[derive(Debug)]
 pub struct Understanding {
     settings: BrokerSettings,
-    /// The one with the metadata first.
+    /// The metadata directory comes first.
     directories: Vec<FoundDirectory>,
-    /// That one is not among `log.dirs`: no partition is looked for in it.
+    /// The metadata directory is not in `log.dirs`, so it is not searched for partitions.
     metadata_alone: bool,
-    /// Those that cannot be looked into.
+    /// The directories that could not be read.
     failed: Vec<FailedDirectory>,
     metadata: Understood,
 }
 
-/// What [`Understanding::claim`] gives.
+/// The result of [`Preflight::claim`].
 #[derive(Debug)]
 pub struct Claimed {
-    /// With the `node.id` of the directories.
+    /// The settings, with the `node.id` found in the directories.
     pub settings: BrokerSettings,
-    /// Those of `log.dirs`, open and locked; if the metadata lies in one of them, that one first.
+    /// The open and locked directories of `log.dirs`. If one contains the metadata log, it comes
+    /// first.
     pub directories: Vec<LogDirectory>,
-    /// Those that cannot be used: their partitions are offline.
+    /// The unusable directories, whose partitions are offline.
     pub failed: Vec<FailedDirectory>,
-    /// The metadata, in a new epoch.
+    /// The metadata store, in a new leader epoch.
     pub metadata: MetadataStore,
 }
 
 impl Understanding {
-    /// Looks at everything. Blocks.
+    /// Locks, reads and validates all directories and the metadata log. Blocks.
     pub fn read(env: &Env, mut settings: BrokerSettings) -> Result<Self, StartError> {
         adopt_node_id(env, &mut settings)?;
         let (directories, failed) = look_at_all(env, &settings)?;
@@ -67,17 +68,17 @@ impl Understanding {
         Ok(Self { settings, directories, metadata_alone, failed, metadata })
     }
 
-    /// The directories, the one with the metadata first.
+    /// Returns the directories, with the metadata directory first.
     pub fn directories(&self) -> &[FoundDirectory] {
         &self.directories
     }
 
-    /// Whether the first holds nothing but the metadata.
+    /// True if the metadata directory is not one of `log.dirs`.
     pub fn is_metadata_alone(&self) -> bool {
         self.metadata_alone
     }
 
-    /// Whether the first is none of the log directories that the node had in its last life.
+    /// True if the metadata directory was not a registered log directory in the previous run.
     pub fn has_metadata_where_no_logs_are(&self) -> bool {
         let registered = self.image().broker(self.node_id()).map(|broker| &broker.log_dirs);
         let (Some(registered), Some(id)) = (registered, self.directories[0].directory_id()) else {
@@ -86,17 +87,17 @@ impl Understanding {
         self.directories.len() > 1 && !registered.is_empty() && !registered.contains(&id)
     }
 
-    /// Whose they are.
+    /// Returns the id of the node that owns the directories.
     pub fn node_id(&self) -> BrokerId {
         self.settings.node_id
     }
 
-    /// The metadata as it was found.
+    /// Returns the metadata as it was read.
     pub fn image(&self) -> &Image {
         self.metadata.image()
     }
 
-    /// Claims the directories and takes the lead. Blocks.
+    /// Opens the directories and the metadata log for writing. Blocks.
     pub fn claim(self, env: &Env) -> Result<Claimed, StartError> {
         let Self { settings, directories, metadata_alone, mut failed, metadata } = self;
         let known = settings.cluster_id.clone();
@@ -106,11 +107,12 @@ impl Understanding {
         let mut claimed: Vec<LogDirectory> = Vec::with_capacity(directories.len());
         let is_only_directory = directories.len() == 1;
         for directory in directories {
-            // Only the directory with the metadata, the first, is known to the quorum.
+            // The quorum only knows the id of the first directory, which has the metadata.
             let path = directory.path().to_owned();
             let directory = directory.claim(cluster.as_deref(), lost_id.take());
             let directory = match directory.and_then(|directory| {
-                // Opening the metadata log syncs it too, but others must not be formatted before.
+                // Opening the metadata log syncs this directory too, but that must happen before
+                // any other is formatted.
                 if is_only_directory { Ok(directory) } else { sync_names(directory) }
             }) {
                 Ok(directory) => directory,
@@ -138,7 +140,8 @@ impl Understanding {
     }
 }
 
-/// The directories, the one with the metadata first, and those that cannot be looked into.
+/// Inspects all directories, the metadata directory first. Also returns those that could not be
+/// read.
 fn look_at_all(
     env: &Env,
     settings: &BrokerSettings,
@@ -146,7 +149,7 @@ fn look_at_all(
     let look = |path: &Path| FoundDirectory::look(env, path, settings.node_id);
     let mut directories = vec![look(&settings.metadata_log_dir)?];
     let mut failed = Vec::new();
-    // That one stands among the others once.
+    // Skip the metadata directory only once, so that listing it twice is detected.
     let mut has_metadata = true;
     for path in &settings.log_dirs {
         if *path == settings.metadata_log_dir && std::mem::take(&mut has_metadata) {
@@ -163,7 +166,7 @@ fn look_at_all(
     Ok((directories, failed))
 }
 
-/// A node without any log directory serves nothing.
+/// Fails if every log directory has failed.
 fn refuse_none(
     claimed: &[LogDirectory],
     failed: &[FailedDirectory],
@@ -177,7 +180,7 @@ fn refuse_none(
     }
 }
 
-/// As far as they are known.
+/// Returns the directory ids, with `None` where they are unknown.
 fn ids(directories: &[FoundDirectory], failed: &[FailedDirectory]) -> Vec<Option<DirectoryId>> {
     let found = directories.iter().map(FoundDirectory::directory_id);
     found.chain(failed.iter().map(|_| None)).collect()
@@ -189,7 +192,7 @@ fn sync_names(directory: LogDirectory) -> Result<LogDirectory, OpenDirectoryErro
     Ok(directory)
 }
 
-/// Where nobody gave a `node.id`, a directory that belongs to a node already says which.
+/// Uses the `node.id` of an existing directory if none is configured.
 fn adopt_node_id(env: &Env, settings: &mut BrokerSettings) -> Result<(), StartError> {
     if settings.node_id_given {
         return Ok(());
@@ -197,7 +200,7 @@ fn adopt_node_id(env: &Env, settings: &mut BrokerSettings) -> Result<(), StartEr
     let path = settings.metadata_log_dir.join(MetaProperties::FILE_NAME);
     let failed = |source| OpenDirectoryError::Io { path: path.clone(), source };
     let found = env.files.read(&path).map_err(failed)?;
-    // A damaged file is reported by the look at the directory.
+    // A corrupt file is reported when the directory is inspected.
     if let Some(meta) = found.and_then(|bytes| MetaProperties::decode(&bytes).ok()) {
         settings.node_id = meta.node_id;
     }

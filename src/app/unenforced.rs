@@ -1,5 +1,5 @@
-//! What the metadata of a Kafka node asks for and Highwater does not enforce: ACLs stop the start
-//! unless the operator accepts running open; the rest is logged.
+//! Metadata inherited from Kafka that Highwater does not enforce. ACLs fail startup unless the
+//! operator allows them to go unenforced; everything else is logged.
 
 use crate::config::{
     ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, ineffective_overrides, refuse_restart_only,
@@ -8,7 +8,7 @@ use crate::config::{
 use crate::metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
 use crate::storage::METADATA_DIRECTORY;
 
-/// Most warnings about the configs of topics and groups; there may be one for each topic.
+/// Limits the warnings about topic and group configs, since every topic could cause one.
 const RESOURCE_WARNINGS_MAX: usize = 20;
 
 pub(super) fn refuse_acls(
@@ -22,7 +22,7 @@ pub(super) fn refuse_acls(
     let refusal = format!(
         "the metadata holds {acls} ACLs, which Highwater does not enforce: every client could \
          read, write and delete everything. Set {ALLOW_UNENFORCED_ACLS}=true to accept that, or \
-         remove them under Kafka with kafka-acls.sh"
+         remove them in Kafka with kafka-acls.sh"
     );
     let directory = settings.metadata_log_dir.join(METADATA_DIRECTORY);
     Err(OpenMetadataError::CannotServe { directory, refusals: vec![refusal] })
@@ -43,8 +43,8 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
     }
     for resource in [ConfigResource::Broker(settings.node_id), ConfigResource::ClusterDefault] {
         let overrides = image.overrides(&resource);
-        if let Err(left) = refuse_restart_only(&Overrides::new(), &overrides) {
-            tracing::warn!("the metadata has settings of this broker that do not act: {left}");
+        if let Err(error) = refuse_restart_only(&Overrides::new(), &overrides) {
+            tracing::warn!("ignoring per-broker listener configs stored in the metadata: {error}");
         }
         for warning in ineffective_overrides(&overrides, table::broker) {
             tracing::warn!(?resource, "dynamic config {warning}");

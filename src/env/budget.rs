@@ -1,8 +1,8 @@
-//! One budget of bytes for everything that grows with what clients send, divided into named pools.
+//! The memory budget for everything that grows with client load, divided into named pools.
 //!
-//! Every byte counts against the limit of its pool and the limit of the whole budget. `pool` has
-//! the limits, `ledger` the counters and the rules of the queues. `docs/memory.md` is the
-//! operator's view.
+//! Every byte counts against both its pool's limit and the whole budget. `pool` defines the limits,
+//! and `ledger` has the counters and the queueing rules. `docs/memory.md` describes the budget for
+//! operators.
 
 mod ledger;
 mod pool;
@@ -13,15 +13,15 @@ use std::sync::Arc;
 use self::ledger::{Grant, Ledger, Ticket};
 pub(crate) use self::pool::Pool;
 
-/// A bound on memory that several users share: the whole budget, or one of its pools. Taking bytes
-/// never allocates; it only counts. Bytes taken from the whole budget count as requests.
+/// A shared memory limit: the whole budget or one of its pools. Acquiring bytes only counts them
+/// and never allocates. Bytes acquired from the whole budget are charged to the request pool.
 #[derive(Debug)]
 pub struct ByteBudget {
     ledger: Arc<Ledger>,
     pool: Option<Pool>,
 }
 
-/// Bytes taken from a [`ByteBudget`]; dropping it gives them back.
+/// Bytes acquired from a [`ByteBudget`]. Dropping the permit releases them.
 #[derive(Debug)]
 pub struct BytePermit {
     budget: Arc<ByteBudget>,
@@ -29,7 +29,7 @@ pub struct BytePermit {
 }
 
 impl ByteBudget {
-    /// A budget of `limit_bytes`.
+    /// Creates a budget of `limit_bytes`.
     pub fn new(limit_bytes: usize) -> Arc<Self> {
         Arc::new(Self { ledger: Arc::new(Ledger::new(limit_bytes)), pool: None })
     }
@@ -44,17 +44,17 @@ impl ByteBudget {
         self.charged_pool().limit_bytes(self.ledger.limit_bytes())
     }
 
-    /// Bytes taken now.
+    /// Returns the bytes currently in use.
     pub fn used_bytes(&self) -> usize {
         self.pool.map_or_else(|| self.ledger.used_bytes(), |pool| self.ledger.used_by(pool))
     }
 
-    /// True while someone waits for memory, in any pool.
+    /// True while any pool has a waiter.
     pub fn is_wanted(&self) -> bool {
         self.ledger.is_wanted()
     }
 
-    /// True while someone waits because the whole budget is exhausted, not only one pool.
+    /// True while a waiter is blocked by the whole budget, not only by its pool's limit.
     pub(crate) fn is_short(&self) -> bool {
         self.ledger.is_short()
     }
@@ -64,18 +64,19 @@ impl ByteBudget {
         self.ledger.waiters(self.charged_pool())
     }
 
-    /// Completes once someone waits for memory, in any pool. Cancel safe.
+    /// Completes once any pool has a waiter. Cancel safe.
     pub(crate) async fn wanted(&self) {
         self.ledger.wanted().await;
     }
 
-    /// Takes `bytes` if they are free now and the first waiter of this pool does not need them.
+    /// Acquires `bytes` if they are free and the pool's first waiter does not need them.
     pub fn try_take(self: &Arc<Self>, bytes: usize) -> Option<BytePermit> {
         let mut permit = self.empty_permit();
         permit.try_grow(bytes).then_some(permit)
     }
 
-    /// Takes `bytes`, waiting in this pool's queue. `None` if they can never fit. Cancel safe.
+    /// Acquires `bytes`, waiting in this pool's queue. Returns `None` if they can never fit. Cancel
+    /// safe.
     pub async fn take(self: &Arc<Self>, bytes: usize) -> Option<BytePermit> {
         if bytes > self.limit_bytes() {
             return None;
@@ -89,7 +90,7 @@ impl ByteBudget {
         Some(BytePermit { budget: Arc::clone(self), grant })
     }
 
-    /// A permit of this pool that holds nothing yet.
+    /// Returns a permit for zero bytes of this pool.
     pub(crate) fn empty_permit(self: &Arc<Self>) -> BytePermit {
         BytePermit { budget: Arc::clone(self), grant: Grant::default() }
     }
@@ -99,7 +100,7 @@ impl ByteBudget {
     }
 }
 
-/// A place in a queue; dropping it leaves the queue and returns a grant that was not collected.
+/// A position in a queue. Dropping it leaves the queue and releases an uncollected grant.
 struct Queued<'a> {
     budget: &'a ByteBudget,
     ticket: Ticket,
@@ -112,20 +113,20 @@ impl Drop for Queued<'_> {
 }
 
 impl BytePermit {
-    /// Bytes held.
+    /// Returns the size of the permit.
     pub fn bytes(&self) -> usize {
         self.grant.bytes()
     }
 
-    /// Holds at least `bytes` from now on, if what is missing is free now. If it is not, returns
-    /// false and changes nothing.
+    /// Grows the permit to at least `bytes` if the difference is free. Otherwise returns false and
+    /// changes nothing.
     pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
         bytes <= self.bytes()
             || self.budget.ledger.try_grow(self.budget.charged_pool(), &mut self.grant, bytes)
     }
 
-    /// Holds `bytes` from now on, even beyond the limits: for memory that is already in use. Others
-    /// wait or are refused until as much is given back.
+    /// Sets the size of the permit, even beyond the limits, for memory that is already in use.
+    /// Other callers wait or fail until the excess is released.
     pub fn resize(&mut self, bytes: usize) {
         if bytes != self.bytes() {
             self.budget.ledger.resize(self.budget.charged_pool(), &mut self.grant, bytes);
@@ -139,8 +140,8 @@ impl Drop for BytePermit {
     }
 }
 
-/// Counts memory whose size shows only while it is filled, since what a peer says of it is not to be trusted. Costs nothing until
-/// something is covered; dropping it gives all back.
+/// A permit that grows while a buffer is filled, for data whose declared size cannot be trusted. It
+/// costs nothing until first used, and releases everything when dropped.
 #[derive(Debug, Default)]
 pub struct GrowingPermit<'b> {
     budget: Option<&'b Arc<ByteBudget>>,
@@ -148,15 +149,15 @@ pub struct GrowingPermit<'b> {
 }
 
 impl<'b> GrowingPermit<'b> {
-    /// Least memory that is taken from the budget at a time.
+    /// The granularity in which the permit grows.
     const STEP_BYTES: usize = 256 << 10;
 
-    /// Of `budget`; everything is covered for `None`.
+    /// Creates an empty permit of `budget`. With `None`, growing always succeeds.
     pub fn of(budget: Option<&'b Arc<ByteBudget>>) -> Self {
         Self { budget, permit: None }
     }
 
-    /// Has taken at least `bytes`, or takes what is missing.
+    /// Grows the permit to at least `bytes`.
     pub fn cover(&mut self, bytes: usize) -> Result<(), NotCovered> {
         let Some(budget) = self.budget.filter(|_| bytes > 0) else { return Ok(()) };
         let limit = Pool::Decompression.limit_bytes(budget.ledger.limit_bytes());
@@ -173,16 +174,16 @@ impl<'b> GrowingPermit<'b> {
     }
 }
 
-/// Why a [`GrowingPermit`] did not grow.
+/// Why a [`GrowingPermit`] could not grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotCovered {
-    /// Others have it: worth another try.
-    #[error("there is no memory for it now (highwater.memory.bytes)")]
+    /// The memory is in use; a retry may succeed.
+    #[error("the memory budget is exhausted (highwater.memory.bytes)")]
     Now,
-    /// No further try will do.
-    #[error("it takes more than {limit} bytes of memory (highwater.memory.bytes)")]
+    /// The size exceeds the pool's limit; a retry cannot succeed.
+    #[error("it needs more than {limit} bytes of memory (highwater.memory.bytes)")]
     Ever {
-        /// What one permit may have.
+        /// The maximum size of one permit.
         limit: usize,
     },
 }

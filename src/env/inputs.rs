@@ -1,4 +1,5 @@
-//! What a configuration refers to: files that may be pipes, and host names. Every call here blocks.
+//! Access to what a configuration refers to: files, which may be pipes, and host names. Every call
+//! blocks.
 
 use std::ffi::{CStr, CString};
 use std::io::{self, Read};
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 /// Reads to the end of the file without trusting its size, which is 0 for pipes and for files in
 /// `/proc`. More than `bytes_max` is an error.
-#[expect(clippy::disallowed_methods, reason = "this is the seam that asks the system")]
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 pub(crate) fn read_to_end(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
@@ -18,17 +19,17 @@ pub(crate) fn read_to_end(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The absolute path without `..` and symbolic links.
+/// Returns the absolute path with `..` and symbolic links resolved.
 pub(crate) fn real_path(path: &Path) -> io::Result<PathBuf> {
     std::fs::canonicalize(path)
 }
 
-/// All addresses of a host.
+/// Resolves a host name to all of its addresses.
 pub(crate) fn resolve_host(host: &str) -> io::Result<Vec<IpAddr>> {
     Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
 }
 
-/// The fully qualified name of a host (`hostname -f`); `None` if the resolver does not know it.
+/// Returns the fully qualified name of a host (`hostname -f`), or `None` if it does not resolve.
 pub(crate) fn canonical_host_name(host: &str) -> Option<String> {
     let host = CString::new(host).ok()?;
     // SAFETY: addrinfo is a plain C struct for which all zeros is a valid value.

@@ -1,8 +1,8 @@
 //! Reads the parts of a file whose write-back has failed.
 //!
-//! ext4 can leave such a range as a delayed allocation without pages. Until the volume is mounted
-//! again a read of it fails with EIO; afterwards it gives zeros. Recovery must see the zeros, and
-//! must not take a real read error for them, so the extent map decides.
+//! ext4 can leave such a range as a delayed allocation without pages. Reading it fails with EIO
+//! until the volume is remounted, and returns zeros afterwards. Recovery must see the zeros without
+//! mistaking a real read error for them, so this consults the extent map.
 
 use std::fs;
 use std::io;
@@ -12,7 +12,7 @@ use std::os::unix::fs::FileExt;
 const FS_IOC_FIEMAP: u32 = 0xC020_660B;
 const FIEMAP_EXTENT_DELALLOC: u32 = 0x4;
 
-/// `struct fiemap` with room for one `struct fiemap_extent`.
+/// `struct fiemap` followed by one `struct fiemap_extent`.
 #[repr(C)]
 #[derive(Default)]
 struct ExtentQuery {
@@ -39,7 +39,7 @@ pub(super) fn read_again(file: &fs::File, buffer: &mut [u8], position: u64) -> i
         let _ = rustix::fs::fadvise(file, position, None, rustix::fs::Advice::DontNeed);
         return file.read_at(buffer, position);
     };
-    // The extent may go on with pages that are dirty and can be read.
+    // The extent may continue with dirty pages that are readable.
     let page = rustix::param::page_size() as u64;
     let end = end.min(file.metadata()?.len()).min((position + 1).next_multiple_of(page));
     let len = buffer.len().min(end.saturating_sub(position) as usize);
@@ -51,7 +51,8 @@ pub(super) fn read_again(file: &fs::File, buffer: &mut [u8], position: u64) -> i
 fn unwritten_until(file: &fs::File, position: u64) -> Option<u64> {
     let mut query =
         ExtentQuery { start: position, length: 1, extent_count: 1, ..Default::default() };
-    // SAFETY: the descriptor is open, and `query` is laid out as the call wants it for one extent.
+    // SAFETY: the descriptor is open, and `query` has the layout that the ioctl expects for one
+    // extent.
     let result = unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as _, &raw mut query) };
     let extent = query.logical..query.logical.saturating_add(query.extent_length);
     let is_unwritten = result == 0

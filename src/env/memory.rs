@@ -1,35 +1,36 @@
-//! How much memory this process may use, and what its allocator keeps of it.
+//! The process's memory limit, and tuning of the allocator.
 
 use std::path::{Path, PathBuf};
 
-/// Below this budget the allocator is held short.
+/// The allocator is tuned for low memory use below this budget.
 const SHORT_OF_MEMORY_BYTES: usize = 128 << 20;
-/// Blocks from this size on are given back to the system when they are freed.
+/// Allocations of at least this size use `mmap`, and are returned to the system when freed.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const MAPPED_BYTES_MIN: i32 = 256 << 10;
-/// Free memory that an arena keeps at its end.
+/// The free memory that an arena keeps at its top.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const KEPT_BYTES_MAX: i32 = 256 << 10;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const ARENAS_MAX: i32 = 2;
 
-/// Where control groups are found, and what the limit is called: of the first and of the second version of them.
+/// The mount point and the limit file of cgroup v1 and v2.
 const HIERARCHIES: [(&str, &str); 2] =
     [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")];
 
-/// The hard limit of memory that the control group of this process has, above which the kernel kills; `None` for no limit, and where
-/// the system does not tell. Of a group within another one the least counts.
+/// Returns the hard memory limit of this process's cgroup in bytes, or `None` if it is unlimited or
+/// unknown. For nested cgroups the lowest limit applies.
 pub fn memory_limit() -> Option<u64> {
     let groups = read("/proc/self/cgroup".as_ref()).unwrap_or_default();
     let limits = HIERARCHIES.iter().flat_map(|(root, file)| {
         let paths = group_paths(&groups, root);
         paths.into_iter().filter_map(move |path| read(&path.join(file))?.trim().parse::<u64>().ok())
     });
-    // The first version says "no limit" by a number that no machine has.
+    // cgroup v1 reports "unlimited" as a huge number.
     limits.min().filter(|limit| *limit < 1 << 50)
 }
 
-/// The group of this process below `root`, and those that it lies in. A container sees its own group as the root.
+/// Returns this process's cgroup under `root` and its ancestors. A container sees its own cgroup as
+/// the root.
 fn group_paths(groups: &str, root: &str) -> Vec<PathBuf> {
     let is_first_version = root.ends_with("memory");
     // `number:controllers:path`
@@ -52,30 +53,32 @@ fn read(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// Holds the allocator short where the budget is small. By itself glibc makes up to eight arenas for each processor, and each of them
-/// keeps up to twice the largest block that was ever freed: more than all that a budget of a few MiB counts.
+/// Limits the memory that the allocator retains if the budget is small.
+///
+/// By default glibc creates up to eight arenas per processor, and each retains up to twice the
+/// largest block ever freed. That can exceed a budget of a few MiB.
 pub fn bound_allocator(budget_bytes: usize) {
     if budget_bytes >= SHORT_OF_MEMORY_BYTES {
         return;
     }
-    // Other allocators look after that themselves.
+    // Other allocators need no tuning.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     for (option, value) in [
         (libc::M_ARENA_MAX, ARENAS_MAX),
         (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
         (libc::M_TRIM_THRESHOLD, KEPT_BYTES_MAX),
     ] {
-        // SAFETY: it may be called at any time; what it cannot set stays as it is.
+        // SAFETY: `mallopt` may be called at any time, and leaves an unsupported option unchanged.
         unsafe { libc::mallopt(option, value) };
     }
 }
 
-/// Gives the system memory that was freed and lies between what is in use: chunks of many sizes come and go, and the allocator keeps
-/// the pages of the gaps. Takes milliseconds, and whoever allocates meanwhile may wait for as long.
+/// Returns free pages in a fragmented heap to the system. Takes milliseconds, and may block
+/// allocations for that long.
 pub fn give_memory_back() {
-    // Other allocators look after that themselves.
+    // Other allocators do this themselves.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    // SAFETY: it may be called at any time from any thread.
+    // SAFETY: `malloc_trim` may be called at any time from any thread.
     unsafe {
         libc::malloc_trim(0);
     }

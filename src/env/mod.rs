@@ -1,7 +1,9 @@
-//! Every source of nondeterminism, behind a seam: clock, randomness, files, memory budget, task spawning, shutdown.
+//! The broker's interface to the operating system: clock and timers, randomness, files, memory and
+//! threads.
 //!
-//! Nothing outside this module reads a clock, asks for random bytes, touches `std::fs` or spawns (`tests/tidy.rs` and
-//! clippy's disallowed methods see to it), so a test can run the whole broker on a manual clock and a simulated disk.
+//! No other module reads a clock, generates random bytes, uses `std::fs` or spawns; `tests/tidy`
+//! and clippy enforce this. A test can therefore run a whole broker on a [`ManualClock`] and a
+//! simulated [`FileSystem`].
 
 mod budget;
 mod clock;
@@ -24,6 +26,7 @@ mod tasks;
 use std::sync::Arc;
 
 pub(crate) use budget::Pool;
+#[doc(hidden)]
 pub use budget::{ByteBudget, BytePermit, GrowingPermit, NotCovered};
 pub use clock::{Clock, Elapsed, ManualClock, Sleep, SystemClock, Timeout};
 pub use disk::Disk;
@@ -34,36 +37,41 @@ pub use files::{
 pub(crate) use inputs::{canonical_host_name, read_to_end, real_path, resolve_host};
 #[doc(hidden)]
 pub use mapped::MappedFile;
-pub use memory::{bound_allocator, give_memory_back, memory_limit};
+pub use memory::memory_limit;
+#[doc(hidden)]
+pub use memory::{bound_allocator, give_memory_back};
 pub(crate) use no_room::is_out_of_descriptors;
+#[doc(hidden)]
 pub use no_room::{is_no_room, is_of_a_name};
+#[doc(hidden)]
 pub use overlay::{Change, Overlay};
 pub(crate) use pinned::{PinnedFile, Pins};
 pub(crate) use private_file::create_private;
 #[doc(hidden)]
-pub use process::is_hangup_ignored;
 pub use process::{
-    ProcessUsage, descriptor_limit, host_name, process_usage, raise_descriptor_limit, variables,
-    voluntary_switches,
+    ProcessUsage, descriptor_limit, is_hangup_ignored, process_usage, voluntary_switches,
 };
+pub use process::{host_name, raise_descriptor_limit, variables};
 pub use random::{Random, SeededRandom, SystemRandom};
+#[doc(hidden)]
 pub use shutdown::Shutdown;
 pub(crate) use standard_output::is_standard_output_stored;
+#[doc(hidden)]
 pub use tasks::{give_way, lower_thread_priority, spawn, spawn_blocking, spawn_thread};
 
-/// The seams of one broker; cheap to clone.
+/// The clock, random source and file system that a broker runs on. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Env {
-    /// Wall clock and monotonic clock.
+    /// The source of time and timers.
     pub clock: Arc<dyn Clock>,
-    /// Random ids and jitter.
+    /// The source of random ids and jitter.
     pub random: Arc<dyn Random>,
-    /// The disk.
+    /// The file system that stores the log directories.
     pub files: Arc<dyn FileSystem>,
 }
 
 impl Env {
-    /// The real machine.
+    /// Returns the real clock, random source and file system.
     pub fn system() -> Self {
         Self {
             clock: Arc::new(SystemClock::default()),

@@ -1,22 +1,22 @@
-//! Errors of files that say nothing about the disk's health.
+//! Classifies I/O errors that do not indicate a failed disk.
 
 use std::io;
 
 use rustix::io::Errno;
 
-/// True if the disk is full or the process may open no more files: what was not written can be written later.
+/// True if the disk is full or file descriptors are exhausted. The operation can be retried later.
 pub fn is_no_room(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || is_out_of_descriptors(error)
 }
 
-/// True if the process or the system may open no more files.
+/// True if the process or the system is out of file descriptors.
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-/// True if a name is not there, or not what it should be, or may not be used: that says something of one file, or of the directory it
-/// is in, and nothing of the disk.
+/// True if a path is missing, has the wrong type or is not accessible. Such an error concerns one
+/// file or its directory, not the disk.
 pub fn is_of_a_name(error: &io::Error) -> bool {
     use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
     matches!(error.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory)

@@ -1,7 +1,9 @@
-//! A disk on which everything can be tried and nothing happens: reads come from another file system, changes stay in memory.
+//! A copy-on-write file system for dry runs: reads go to an underlying file system, and changes
+//! stay in memory.
 //!
-//! `highwater check` opens a stopped node's directory through it with the very code of a start, and then reads off what that
-//! start would have changed. All state sits behind one lock; files are shared between those who opened them.
+//! `highwater check` runs the real startup code on a stopped node's directories through it, and
+//! then reports what startup would have changed. The namespace is under one lock, and handles of
+//! the same file share its contents.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,41 +18,41 @@ use super::files::{
 };
 use crate::types::Timestamp;
 
-/// Bytes of changes that are kept. Beyond it the overlay is a full disk; a start copies more than a few MiB only where it
-/// saves what it cuts off a log, and does without where there is no room.
+/// The limit on buffered changes, beyond which the overlay reports a full disk. Startup writes more
+/// than a few MiB only when it saves a truncated tail, and skips that on a full disk.
 const KEPT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Compared at a time.
+/// The buffer size for comparing files.
 const COMPARED_BYTES: usize = 64 * 1024;
 
-/// What became of one path.
+/// The change to one path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
     /// A new file of this length.
     Created(u64),
     /// A new directory.
     CreatedDirectory,
-    /// Bytes were taken off its end; lengths before and after.
+    /// The file was truncated; holds the old and new length.
     Cut(u64, u64),
-    /// Other content; lengths before and after.
+    /// The contents changed; holds the old and new length.
     Rewritten(u64, u64),
-    /// It is gone.
+    /// The path was removed.
     Removed,
-    /// It was renamed to this.
+    /// The path was renamed.
     RenamedTo(PathBuf),
 }
 
-/// See the module.
+/// A file system that keeps all changes in memory, on top of a read-only view of another.
 #[derive(Debug)]
 pub struct Overlay {
     below: Arc<dyn FileSystem>,
     nodes: Mutex<BTreeMap<PathBuf, Node>>,
     room: Arc<Room>,
-    /// The caller holds the locks of the directories below.
+    /// The caller holds the locks of the underlying directories.
     is_locked: bool,
 }
 
-/// What stands at a path instead of what lies below.
+/// An entry that shadows the underlying file system at one path.
 #[derive(Clone, Debug)]
 enum Node {
     Directory,
@@ -72,17 +74,17 @@ impl Room {
 }
 
 impl Overlay {
-    /// Nothing of what is done to it reaches `below`.
+    /// Creates an overlay that never modifies `below`.
     pub fn new(below: Arc<dyn FileSystem>) -> Self {
         Self { below, nodes: Mutex::new(BTreeMap::new()), room: Arc::default(), is_locked: false }
     }
 
-    /// As [`Overlay::new`] over directories whose locks the caller holds.
+    /// Like [`Overlay::new`], for directories whose locks the caller holds.
     pub(crate) fn of_locked(below: Arc<dyn FileSystem>) -> Self {
         Self { is_locked: true, ..Self::new(below) }
     }
 
-    /// What differs from the file system below, by path.
+    /// Returns the differences from the underlying file system, by path.
     pub fn changes(&self) -> io::Result<BTreeMap<PathBuf, Change>> {
         let nodes = self.nodes.lock();
         let mut changes = BTreeMap::new();
@@ -104,7 +106,7 @@ impl Overlay {
         Ok(changes)
     }
 
-    /// The node at a path, or the file below it made one.
+    /// Returns the file at `path`, creating a node for an underlying file on first access.
     fn file(&self, path: &Path) -> io::Result<Option<Arc<Content>>> {
         let mut nodes = self.nodes.lock();
         match nodes.get(path) {
@@ -151,7 +153,7 @@ impl Overlay {
         Ok(())
     }
 
-    /// Everything at and below `path` is gone.
+    /// Marks `path` and everything under it as removed.
     fn forget(&self, path: &Path, to: Option<&Path>) {
         let mut nodes = self.nodes.lock();
         let from_here = nodes.range(path.to_owned()..).map(|(other, _)| other);
@@ -227,7 +229,7 @@ impl FileSystem for Overlay {
             return Err(io::ErrorKind::NotFound.into());
         }
         let below = match nodes.get(path) {
-            // Made here: what once lay at the path is not in it.
+            // A directory created in the overlay hides what was previously at the path.
             Some(Node::Directory) => Vec::new(),
             _ => self.below.list(path)?,
         };
@@ -283,16 +285,16 @@ impl FileSystem for Overlay {
     }
 }
 
-/// Nothing is written, so nobody need be kept away.
+/// The overlay never writes, so it needs no lock.
 #[derive(Debug)]
 struct NoLock;
 
 impl FileLock for NoLock {}
 
-/// One file: a prefix of the one below, and what was written over it.
+/// The contents of a file: a prefix of the underlying file, with writes layered over it.
 #[derive(Debug)]
 struct Content {
-    /// Where the one below lies; it is opened by whoever opens this one, and closed with it.
+    /// The path of the underlying file, which each handle opens and closes itself.
     below: Option<PathBuf>,
     room: Arc<Room>,
     state: RwLock<State>,
@@ -300,7 +302,7 @@ struct Content {
 
 #[derive(Debug)]
 struct State {
-    /// Bytes from the start that are still those below.
+    /// The length of the underlying prefix that has not been truncated.
     kept: u64,
     len: u64,
     modified: Timestamp,
@@ -326,7 +328,7 @@ impl Content {
         FileStat { len_bytes: state.len, modified: state.modified }
     }
 
-    /// What it is beside the file of `path` below.
+    /// Compares the contents with the underlying file at `path`.
     fn difference(
         self: &Arc<Self>,
         files: &dyn FileSystem,
@@ -383,7 +385,8 @@ impl State {
             }
             _ => (position, Vec::new()),
         };
-        let at = usize::try_from(position - start).expect("it lies in a range in memory");
+        let at =
+            usize::try_from(position - start).expect("the position is within a buffered range");
         let rest = range.split_off(at);
         range.extend_from_slice(bytes);
         range.extend_from_slice(rest.get(bytes.len()..).unwrap_or_default());
@@ -406,7 +409,7 @@ impl State {
         }
     }
 
-    /// Lays what was written over what was read from below.
+    /// Applies the buffered writes to data read from the underlying file.
     fn lay_over(&self, buffer: &mut [u8], position: u64) {
         let end = position + buffer.len() as u64;
         for (start, range) in self.written.range(..end).rev() {
@@ -424,7 +427,7 @@ impl State {
     }
 }
 
-/// A file that somebody has open.
+/// An open file.
 #[derive(Debug)]
 struct Handle {
     content: Arc<Content>,
@@ -496,7 +499,7 @@ impl File for Handle {
 }
 
 #[cfg(test)]
-#[expect(clippy::disallowed_methods, reason = "a test makes the files below")]
+#[expect(clippy::disallowed_methods, reason = "tests create the underlying files directly")]
 mod tests {
     use std::fs;
 

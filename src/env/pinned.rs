@@ -20,10 +20,10 @@ use rustix::process::{Resource, getrlimit};
 use super::{File, descriptor_limit};
 use crate::types::Timestamp;
 
-/// Descriptors left to the rest of the process.
+/// The file descriptors reserved for the rest of the process.
 const DESCRIPTORS_RESERVED: usize = 32;
 
-/// Mappings left to the rest of the process.
+/// The memory mappings reserved for the rest of the process.
 const MAPPINGS_RESERVED: usize = 4096;
 
 /// Linux's default of `vm.max_map_count`.
@@ -35,17 +35,17 @@ const MAPPED_BYTES_MAX: u64 = 1 << 45;
 /// Bytes copied out of a mapping at a time.
 const COPY_BYTES_MAX: usize = 1 << 20;
 
-/// How many more files can be pinned. Dropping a file does not replenish it.
+/// The remaining capacity for pinning files. Dropping a file does not replenish it.
 #[derive(Debug)]
 pub(crate) struct Pins {
     descriptors: usize,
     mappings: usize,
     mapped_bytes: u64,
-    /// The file in memory through which mappings are read.
+    /// The memfd through which mappings are read.
     transfer: Option<Arc<Mutex<fs::File>>>,
 }
 
-/// The bytes that a file had when it was opened; read-only.
+/// A read-only file, limited to the length that it had when it was opened.
 #[derive(Debug)]
 pub(crate) struct PinnedFile {
     len: u64,
@@ -60,9 +60,9 @@ enum Handle {
     Name { path: PathBuf, inode: u64 },
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is the seam that touches files")]
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 impl Pins {
-    /// As many as the limits of this process allow.
+    /// Uses as many pins as the limits of this process allow.
     pub(crate) fn within_limits() -> Self {
         let mappings = fs::read_to_string("/proc/sys/vm/max_map_count").ok();
         let mappings = mappings.and_then(|text| text.trim().parse().ok());
@@ -72,7 +72,7 @@ impl Pins {
         )
     }
 
-    /// At most so many of each kind.
+    /// Uses at most the given numbers of descriptors and mappings.
     pub(crate) fn new(descriptors: usize, mappings: usize) -> Self {
         let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
         let transfer = memfd_create("pinned", MemfdFlags::CLOEXEC).ok();
@@ -132,7 +132,7 @@ impl PinnedFile {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is the seam that touches files")]
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 impl File for PinnedFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let left = usize::try_from(self.len.saturating_sub(position)).unwrap_or(usize::MAX);
@@ -200,7 +200,7 @@ impl Mapping {
         while !buffer.is_empty() {
             let wanted = buffer.len().min(COPY_BYTES_MAX);
             assert!(position.saturating_add(wanted) <= self.len, "a read stays in the mapping");
-            // SAFETY: the range lies in the mapping, and only the kernel reads it.
+            // SAFETY: the range is within the mapping, and only the kernel reads it.
             let copied =
                 unsafe { libc::pwrite(transfer.as_raw_fd(), self.at(position), wanted, 0) };
             let Ok(copied @ 1..) = usize::try_from(copied) else {

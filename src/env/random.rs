@@ -1,4 +1,4 @@
-//! Random ids.
+//! Sources of randomness.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,10 +7,11 @@ use crate::types::Uuid;
 
 /// A source of random bits.
 pub trait Random: Send + Sync + Debug {
-    /// 64 random bits.
+    /// Returns 64 random bits.
     fn next_u64(&self) -> u64;
 
-    /// A random (version 4) id whose text form has no leading `-` and is not one of Kafka's reserved ids.
+    /// Returns a version 4 UUID that is not one of Kafka's reserved ids and whose text form does
+    /// not start with `-`.
     fn uuid(&self) -> Uuid {
         loop {
             let mut bytes = [0; 16];
@@ -26,13 +27,14 @@ pub trait Random: Send + Sync + Debug {
     }
 }
 
-/// The operating system's random numbers.
+/// The operating system's random number generator.
 #[derive(Debug)]
 pub struct SystemRandom;
 
 impl Random for SystemRandom {
     fn next_u64(&self) -> u64 {
-        // A broker without random ids could hand out the same topic id twice; there is nothing sensible to go on with.
+        // Without randomness the broker could assign the same topic id twice, so it cannot
+        // continue.
         getrandom::u64().expect("the operating system provides random bytes")
     }
 }
@@ -42,7 +44,7 @@ impl Random for SystemRandom {
 pub struct SeededRandom(AtomicU64);
 
 impl SeededRandom {
-    /// The sequence that belongs to `seed`.
+    /// Creates the sequence for `seed`.
     pub fn new(seed: u64) -> Self {
         Self(AtomicU64::new(seed))
     }

@@ -1,10 +1,10 @@
-//! The one signal that ends the broker.
+//! The broker's shutdown signal.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// Tells every task that the broker stops. Cheap to clone; each clone can request and observe it.
+/// Notifies tasks of a shutdown. Cheap to clone; every clone can request and observe it.
 #[derive(Clone, Debug)]
 pub struct Shutdown(Arc<watch::Sender<bool>>);
 
@@ -15,20 +15,20 @@ impl Default for Shutdown {
 }
 
 impl Shutdown {
-    /// Asks everything to stop. Idempotent.
+    /// Requests the shutdown. Idempotent.
     pub fn request(&self) {
         self.0.send_replace(true);
     }
 
-    /// True once a stop was requested.
+    /// True once shutdown has been requested.
     pub fn is_requested(&self) -> bool {
         *self.0.borrow()
     }
 
-    /// Completes once a stop was requested. Cancel safe.
+    /// Completes once shutdown has been requested. Cancel safe.
     pub async fn requested(&self) {
         let mut receiver = self.0.subscribe();
-        // The sender lives in `self`, so the wait can only end by the value.
+        // `self` keeps the sender alive, so this cannot fail.
         let _ = receiver.wait_for(|&requested| requested).await;
     }
 }

@@ -1,10 +1,11 @@
-//! Where standard output goes.
+//! Detects where standard output is redirected.
 
 use std::io::{self, IsTerminal};
 
 use rustix::fs::{FileType, fstat};
 
-/// False if it may reach a terminal, directly or through a pipe.
+/// True if standard output is a file or a non-terminal device. A pipe may lead to a terminal, so it
+/// does not count.
 pub(crate) fn is_standard_output_stored() -> bool {
     let kind = fstat(io::stdout()).map(|stat| FileType::from_raw_mode(stat.st_mode));
     matches!(kind, Ok(FileType::RegularFile | FileType::CharacterDevice))

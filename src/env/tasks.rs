@@ -1,4 +1,4 @@
-//! Spawning. Every task and thread has a name, so that a panic message and a debugger say what it was.
+//! Spawns tasks and threads. Dedicated threads are named, for panic messages and debuggers.
 
 use std::future::Future;
 use std::io;
@@ -7,11 +7,12 @@ use std::thread;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-/// Niceness of background threads: about a tenth of the time of a normal one where both want it all.
+/// The niceness of background threads, which gives them about a tenth of a normal thread's CPU time
+/// under contention.
 const BACKGROUND_PRIORITY: i32 = 10;
 
-/// Runs `task` on the async runtime. The caller owns the handle and with it the task's end; a panic comes out of it.
-#[expect(clippy::disallowed_methods, reason = "this is the seam that spawns")]
+/// Spawns `task` on the async runtime. The caller owns the handle, which also reports a panic.
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 pub fn spawn<F>(task: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
@@ -20,8 +21,8 @@ where
     tokio::spawn(task)
 }
 
-/// Runs `work`, which may wait for the disk or compute for long, on the blocking pool.
-#[expect(clippy::disallowed_methods, reason = "this is the seam that spawns")]
+/// Runs `work`, which may block on the disk or be CPU-intensive, on the blocking pool.
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 pub fn spawn_blocking<F, T>(work: F) -> JoinHandle<T>
 where
     F: FnOnce() -> T + Send + 'static,
@@ -30,21 +31,21 @@ where
     tokio::task::spawn_blocking(work)
 }
 
-/// Lets other threads go before the calling one when both want a processor. Best effort.
+/// Lowers the scheduling priority of the calling thread. Best effort.
 pub fn lower_thread_priority() {
-    // On Linux the priority is that of the thread, not of the process.
+    // On Linux the priority applies to the thread, not the process.
     let _ = rustix::process::setpriority_process(None, BACKGROUND_PRIORITY);
 }
 
-/// Lets threads that wait for this processor go first, once. Without it a thread of low priority keeps them waiting until its slice
-/// of a few milliseconds is over.
+/// Yields the processor once. Otherwise a low-priority thread delays other threads until its time
+/// slice of a few milliseconds ends.
 pub fn give_way() {
     thread::yield_now();
 }
 
-/// Starts a thread of its own for work that lives as long as the broker. It inherits the caller's
-/// async runtime, so that it can wake components that spawn tasks, such as coordinators.
-#[expect(clippy::disallowed_methods, reason = "this is the seam that spawns")]
+/// Spawns a dedicated thread for long-running work. It inherits the caller's async runtime, so that
+/// it can wake components that spawn tasks, such as coordinators.
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 pub fn spawn_thread<F, T>(name: &str, work: F) -> io::Result<thread::JoinHandle<T>>
 where
     F: FnOnce() -> T + Send + 'static,

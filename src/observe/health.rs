@@ -1,37 +1,32 @@
-//! Whether the broker lives and serves.
+//! The broker's liveness and readiness.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
 
-/// Notes kept at most; further ones are only in the log.
+/// The maximum number of notes kept. Further ones appear only in the log.
 const NOTES_MAX: usize = 1_000;
 
-/// Lines of each kind in a probe's response; the rest is counted.
+/// The maximum number of lines of each kind in a probe response. The rest are counted.
 const PROBE_LINES_MAX: usize = 20;
 
-/// What the broker is doing.
+/// The broker's lifecycle phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It opens its files.
     Starting,
-    /// It serves.
     Ready,
-    /// It finishes what it has begun.
     Stopping,
 }
 
 /// A log directory that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OfflineDirectory {
-    /// Which.
     pub path: PathBuf,
-    /// What the system said.
     pub reason: String,
 }
 
-/// The state of one broker, for probes. Asked and changed rarely, so it sits under one lock.
+/// The health of one broker. It is rarely read or changed, so one lock suffices.
 #[derive(Debug)]
 pub struct Health(Mutex<State>);
 
@@ -39,7 +34,7 @@ pub struct Health(Mutex<State>);
 struct State {
     phase: Phase,
     offline: Vec<OfflineDirectory>,
-    /// Why each offline partition is offline. At most one entry for each partition.
+    /// The reason for each offline partition.
     problems: BTreeMap<String, String>,
     notes: BTreeMap<String, String>,
 }
@@ -56,12 +51,11 @@ impl Default for Health {
 }
 
 impl Health {
-    /// What the broker is doing.
     pub fn phase(&self) -> Phase {
         self.0.lock().phase
     }
 
-    /// Enters a phase. A broker that stops does not become ready again.
+    /// Enters a phase. A stopping broker never becomes ready again.
     pub fn enter(&self, phase: Phase) {
         let mut state = self.0.lock();
         if state.phase != Phase::Stopping {
@@ -69,7 +63,7 @@ impl Health {
         }
     }
 
-    /// Notes that a log directory failed; once for each.
+    /// Records a failed log directory. Repeated calls for it are ignored.
     pub fn directory_failed(&self, path: PathBuf, reason: String) {
         let mut state = self.0.lock();
         if !state.offline.iter().any(|known| known.path == path) {
@@ -82,14 +76,14 @@ impl Health {
         self.0.lock().offline.clone()
     }
 
-    /// Why the process should be replaced; `None` while it is healthy.
+    /// Returns why the process should be restarted, or `None` if it is healthy.
     pub fn why_unhealthy(&self) -> Option<String> {
         let state = self.0.lock();
         let failed = state.offline.first()?;
         Some(format!("log directory {} is offline: {}", failed.path.display(), failed.reason))
     }
 
-    /// Why no traffic should be sent here; `None` while there should.
+    /// Returns why the broker should receive no traffic, or `None` if it is ready.
     pub fn why_not_ready(&self) -> Option<String> {
         match self.phase() {
             Phase::Starting => Some("starting".to_owned()),
@@ -101,13 +95,13 @@ impl Health {
         }
     }
 
-    /// Records that `subject`, such as the partition `orders-0`, is not served. The broker is not
-    /// ready meanwhile, but stays healthy: a restart would not help.
+    /// Records that `subject`, such as the partition `orders-0`, is offline. The broker is then not
+    /// ready, but stays healthy because a restart would not help.
     pub(crate) fn set_offline(&self, subject: impl ToString, reason: impl ToString) {
         self.0.lock().problems.insert(subject.to_string(), reason.to_string());
     }
 
-    /// Records that `subject` is served again, or was deleted.
+    /// Records that `subject` is online again or was deleted.
     pub(crate) fn clear_offline(&self, subject: impl ToString) {
         self.0.lock().problems.remove(&subject.to_string());
     }

@@ -1,4 +1,4 @@
-//! Limits how often a log line is written that clients can cause at will.
+//! Rate-limits log lines that clients can trigger at will.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +14,8 @@ impl<const SECONDS: u64> LogInterval<SECONDS> {
         Self { last: AtomicU64::new(0) }
     }
 
-    /// True if a line may be written now. The time may be of any clock, also one that is set back.
+    /// True if a line may be written now. The time may come from any clock, even one that steps
+    /// backward.
     pub(crate) fn is_due(&self, now_seconds: u64) -> bool {
         let now = now_seconds.saturating_add(1);
         let due = |last: u64| (last == 0 || last.abs_diff(now) >= SECONDS).then_some(now);

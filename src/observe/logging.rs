@@ -1,7 +1,8 @@
-//! Log lines: one each, readable, with fields, on standard output.
+//! Logging to standard output, one line with fields per event.
 //!
-//! Lines are handed to a thread of their own, so that a reader that does not read (a full pipe) never stops a thread that
-//! serves. [`QUEUED_LINES_MAX`] lines wait; more are dropped, and how many is said once there is room again.
+//! A dedicated thread writes the lines, so that a full pipe never blocks request handling. Up to
+//! [`QUEUED_LINES_MAX`] lines are queued. Further ones are dropped, and their number is reported
+//! once the queue drains.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -16,10 +17,10 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::env;
 
-/// Most lines that wait to be written.
+/// The capacity of the queue of log lines.
 pub const QUEUED_LINES_MAX: usize = 4096;
 
-/// How long the end of the process waits for queued lines; standard output may be blocked for good.
+/// How long process exit waits for queued lines, since standard output may be blocked forever.
 const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 
 /// The filter of the process-wide subscriber.
@@ -27,20 +28,20 @@ static FILTER: Mutex<ActiveFilter> =
     Mutex::new(ActiveFilter { root: LevelFilter::INFO, directives: Vec::new(), reload: None });
 
 struct ActiveFilter {
-    /// The level of everything that no directive names.
+    /// The level of targets without a directive.
     root: LevelFilter,
-    /// Those such as `highwater::log=debug`.
+    /// Per-target directives, such as `highwater::log=debug`.
     directives: Vec<String>,
     /// `None` unless [`start_logging`] has installed the subscriber.
     reload: Option<Box<dyn Fn(EnvFilter) + Send>>,
 }
 
-/// The level of everything that has no level of its own in the filter.
+/// Returns the level of targets without a directive.
 pub(crate) fn root_log_level() -> LevelFilter {
     FILTER.lock().root
 }
 
-/// Changes that level until the process ends.
+/// Changes the root log level until the process exits.
 pub(crate) fn set_root_log_level(level: LevelFilter) {
     let mut filter = FILTER.lock();
     tracing::warn!(from = %filter.root, to = %level, "changing the root log level");
@@ -51,10 +52,10 @@ pub(crate) fn set_root_log_level(level: LevelFilter) {
     }
 }
 
-/// The filter is not understood.
+/// A log filter that cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "`{filter}` is no log filter: {reason}; expected error, warn, info, debug, trace, or pairs such as info,highwater::log=debug"
+    "`{filter}` is not a valid log filter: {reason}; expected error, warn, info, debug, trace, or pairs such as info,highwater::log=debug"
 )]
 pub struct InvalidLogFilter {
     filter: String,
@@ -68,29 +69,30 @@ pub fn check_log_filter(filter: &str) -> Result<(), InvalidLogFilter> {
 
 fn parse_filter(filter: &str) -> Result<EnvFilter, InvalidLogFilter> {
     let invalid = |reason: String| InvalidLogFilter { filter: filter.to_owned(), reason };
-    // A bare word that is no level would be taken for the name of a crate, and nothing would be logged.
+    // A bare word other than a level would be parsed as a crate name, and nothing would be logged.
     let bare = |part: &&str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric());
     let mut words = filter.split(',').map(str::trim).filter(bare);
     if let Some(word) = words.find(|word| word.parse::<LevelFilter>().is_err()) {
-        return Err(invalid(format!("{word} is no level")));
+        return Err(invalid(format!("{word} is not a log level")));
     }
     EnvFilter::builder().parse(filter).map_err(|e| invalid(e.to_string()))
 }
 
-/// Log lines of this process go to standard output from now on. Dropping it writes what waits,
-/// unless that takes more than two seconds.
+/// The guard returned by [`start_logging`]. Dropping it flushes the queued lines, waiting at most
+/// two seconds.
 #[derive(Debug)]
 pub struct Logging {
     lines: Arc<Lines>,
 }
 
-/// Starts logging; `filter` says what. Without effect on the filter of a process that logs already.
+/// Starts logging with `filter`. If the process already has a global subscriber, that one stays in
+/// effect.
 pub fn start_logging(filter: &str) -> Result<Logging, InvalidLogFilter> {
     let parsed = parse_filter(filter)?;
     let (sender, receiver) = sync_channel(QUEUED_LINES_MAX);
     let lines = Arc::new(Lines { sender: Mutex::new(Some(sender)), ..Lines::default() });
     let for_writer = Arc::clone(&lines);
-    // Not joined: `Lines::finished` tells when it has ended.
+    // The thread is not joined; `Lines::finished` signals its exit.
     let writer = env::spawn_thread("log-writer", move || {
         write_lines(&receiver, &for_writer, &mut io::stdout());
         *for_writer.is_finished.lock() = true;
@@ -103,7 +105,7 @@ pub fn start_logging(filter: &str) -> Result<Logging, InvalidLogFilter> {
         .with_env_filter(parsed)
         .with_filter_reloading();
     let handle = builder.reload_handle();
-    // Fails only in a process that logs already; then that one's settings hold.
+    // This fails only if a subscriber is already installed, whose settings then apply.
     if tracing::subscriber::set_global_default(builder.finish()).is_ok() {
         let parts = || filter.split(',').map(str::trim).filter(|part| !part.is_empty());
         let level = |part: &str| part.parse::<LevelFilter>().ok();
@@ -119,14 +121,14 @@ pub fn start_logging(filter: &str) -> Result<Logging, InvalidLogFilter> {
 
 impl Drop for Logging {
     fn drop(&mut self) {
-        // Without a sender the thread ends once it has written what waits.
+        // Without a sender, the thread exits once it has drained the queue.
         self.lines.sender.lock().take();
         let mut is_finished = self.lines.is_finished.lock();
         self.lines.finished.wait_while_for(&mut is_finished, |done| !*done, FLUSH_WITHIN);
     }
 }
 
-/// Lines on their way to the writing thread.
+/// The queue of lines for the writer thread.
 #[derive(Debug, Default)]
 struct Lines {
     sender: Mutex<Option<SyncSender<Vec<u8>>>>,
@@ -138,7 +140,7 @@ struct Lines {
 
 fn write_lines(receiver: &Receiver<Vec<u8>>, lines: &Lines, out: &mut impl Write) {
     while let Ok(line) = receiver.recv() {
-        // A closed standard output is no reason to stop serving.
+        // A closed standard output must not stop the broker.
         let _ = out.write_all(&line);
         let dropped = lines.dropped.swap(0, Relaxed);
         if dropped > 0 {
@@ -151,11 +153,11 @@ fn write_lines(receiver: &Receiver<Vec<u8>>, lines: &Lines, out: &mut impl Write
     }
 }
 
-/// Makes one [`Line`] for each event.
+/// Creates one [`Line`] per event.
 #[derive(Clone, Debug)]
 struct LineWriter(Arc<Lines>);
 
-/// Collects one event and hands it over when it is dropped.
+/// Buffers one event and queues it when dropped.
 struct Line {
     lines: Arc<Lines>,
     bytes: Vec<u8>,
@@ -192,7 +194,7 @@ impl Drop for Line {
 
 static PANICS_LOGGED: OnceLock<()> = OnceLock::new();
 
-/// From now on a panic is a line of the log, with its place.
+/// Installs a panic hook that logs each panic with its location.
 pub fn log_panics() {
     PANICS_LOGGED.get_or_init(|| {
         let previous = std::panic::take_hook();

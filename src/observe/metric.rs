@@ -1,6 +1,7 @@
-//! What a metric is made of: plain atomics, changed without a lock or a look-up.
+//! The metric types: plain atomics, updated without a lock or a lookup.
 //!
-//! All orderings are relaxed: a metric orders nothing, and a scrape may see one counter a moment before another.
+//! All orderings are relaxed. Metrics synchronize nothing, and a scrape may see one counter
+//! slightly ahead of another.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -8,59 +9,52 @@ use std::time::Duration;
 
 use super::api_names::{API_SLOTS, api_name};
 
-/// A number that only rises.
+/// A monotonically increasing count.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// One more.
     pub fn increment(&self) {
         self.add(1);
     }
 
-    /// More by `count`.
     pub fn add(&self, count: u64) {
         self.0.fetch_add(count, Relaxed);
     }
 
-    /// The number now.
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }
 }
 
-/// A number that rises and falls.
+/// A value that can increase and decrease.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicI64);
 
 impl Gauge {
-    /// One more.
     pub fn increment(&self) {
         self.add(1);
     }
 
-    /// One less.
     pub fn decrement(&self) {
         self.add(-1);
     }
 
-    /// More by `change`, or less if it is negative.
     pub fn add(&self, change: i64) {
         self.0.fetch_add(change, Relaxed);
     }
 
-    /// The number from now on.
     pub fn set(&self, value: i64) {
         self.0.store(value, Relaxed);
     }
 
-    /// The number now.
     pub fn get(&self) -> i64 {
         self.0.load(Relaxed)
     }
 }
 
-/// Upper bounds of the buckets of a [`Durations`], in microseconds; one more bucket takes the rest.
+/// The inclusive upper bounds of the histogram buckets, in microseconds. A last bucket takes the
+/// rest.
 const BOUNDS_MICROS: [u64; 17] = [
     50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000, 10_000_000,
@@ -74,7 +68,7 @@ pub struct Durations {
 }
 
 impl Durations {
-    /// Takes one duration in.
+    /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_MICROS.partition_point(|&bound| bound < micros);
@@ -82,13 +76,13 @@ impl Durations {
         self.sum_micros.fetch_add(micros, Relaxed);
     }
 
-    /// How many were taken in.
+    /// Returns the number of recorded durations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum()
     }
 }
 
-/// One metric for each API of the Kafka protocol, found by its key as an index.
+/// One metric per Kafka API, indexed by API key.
 #[derive(Debug)]
 pub struct PerApi<T>([T; API_SLOTS]);
 
@@ -99,29 +93,30 @@ impl<T: Default> Default for PerApi<T> {
 }
 
 impl<T> PerApi<T> {
-    /// The metric of an API. Keys that no API of the table has share one.
+    /// Returns the metric of an API. Unknown keys share one.
     pub fn of(&self, api_key: i16) -> &T {
         let slot = usize::try_from(api_key).unwrap_or(usize::MAX).min(API_SLOTS - 1);
         &self.0[slot]
     }
 }
 
-/// Versions of one API that have a counter of their own; one more takes the rest. The highest that Kafka 4.4 has is 18.
+/// The counters per API; the last one takes all higher versions. The highest version in Kafka 4.4
+/// is 18.
 const VERSION_SLOTS: usize = 32;
 
-/// A counter for each version of each API: what still speaks an old one is seen by its number.
+/// One counter per API version, which shows whether clients still use old versions.
 #[derive(Debug, Default)]
 pub struct PerVersion(PerApi<[Counter; VERSION_SLOTS]>);
 
 impl PerVersion {
-    /// The counter of an API in a version. Versions that no API has share one.
+    /// Returns the counter of an API version. Out-of-range versions share one.
     pub fn of(&self, api_key: i16, version: i16) -> &Counter {
         let slot = usize::try_from(version).unwrap_or(usize::MAX).min(VERSION_SLOTS - 1);
         &self.0.of(api_key)[slot]
     }
 }
 
-/// One metric for each value of a label that has few.
+/// One metric per value of a low-cardinality label.
 #[derive(Debug)]
 pub struct PerLabel<L, T> {
     values: Vec<T>,
@@ -130,13 +125,13 @@ pub struct PerLabel<L, T> {
 
 /// A label with a fixed set of values.
 pub trait Label: Copy + 'static {
-    /// Its name in the exposition.
+    /// The label name.
     const NAME: &'static str;
-    /// All values, each at the place of its [`Label::index`].
+    /// All values, ordered by [`Label::index`].
     const ALL: &'static [Self];
-    /// Place in [`Label::ALL`].
+    /// Returns the position in [`Label::ALL`].
     fn index(self) -> usize;
-    /// The value as text.
+    /// Returns the label value.
     fn text(self) -> &'static str;
 }
 
@@ -155,13 +150,12 @@ impl<L: Label> PerLabel<L, Gauge> {
 }
 
 impl<L: Label, T> PerLabel<L, T> {
-    /// The metric of a value.
     pub fn of(&self, label: L) -> &T {
         &self.values[label.index()]
     }
 }
 
-/// A metric that can be written in the text format of Prometheus.
+/// A metric that can be written in the Prometheus text format.
 pub(super) trait Expose {
     /// `counter`, `gauge` or `histogram`.
     const TYPE: &'static str;
@@ -208,7 +202,7 @@ impl Expose for Durations {
 impl<T: Expose + Quiet> Expose for PerApi<T> {
     const TYPE: &'static str = T::TYPE;
 
-    /// APIs that were never used are left out: most clients use a dozen of ninety.
+    /// Omits unused APIs, since most clients use about a dozen of the ninety.
     fn expose(&self, name: &str, _labels: &str, out: &mut String) {
         for (slot, metric) in self.0.iter().enumerate().filter(|(_, metric)| !metric.is_quiet()) {
             metric.expose(name, &format!("api=\"{}\"", api_name(slot)), out);
@@ -219,7 +213,7 @@ impl<T: Expose + Quiet> Expose for PerApi<T> {
 impl Expose for PerVersion {
     const TYPE: &'static str = Counter::TYPE;
 
-    /// Versions that were never used are left out.
+    /// Omits unused versions.
     fn expose(&self, name: &str, _labels: &str, out: &mut String) {
         for (api, versions) in self.0.0.iter().enumerate() {
             for (version, counter) in versions.iter().enumerate().filter(|(_, c)| !c.is_quiet()) {
@@ -242,7 +236,7 @@ impl<L: Label, T: Expose> Expose for PerLabel<L, T> {
     }
 }
 
-/// A metric that knows whether anything ever happened to it.
+/// A metric that can report whether it has ever been updated.
 pub(super) trait Quiet {
     fn is_quiet(&self) -> bool;
 }
@@ -264,7 +258,7 @@ fn seconds(micros: u64) -> f64 {
     micros as f64 / 1e6
 }
 
-/// One line of the text format. Writing to a string cannot fail.
+/// Writes one sample line. Writing to a string cannot fail.
 pub(super) fn sample(out: &mut String, name: &str, labels: &str, value: impl std::fmt::Display) {
     let _ = if labels.is_empty() {
         writeln!(out, "{name} {value}")

@@ -1,7 +1,8 @@
-//! What people see of a running broker: metrics, log lines, health.
+//! Metrics, logging and health.
 //!
-//! [`Metrics`] is one struct of atomics, shared by everything that counts; the hot path adds to a field and nothing else. A
-//! scrape walks the table. [`Health`] answers probes.
+//! [`Metrics`] is one shared struct of atomics, so the hot path only adds to a field. A scrape
+//! iterates over the table of metrics. [`Health`] holds the state for liveness and readiness
+//! probes.
 
 mod api_names;
 mod health;

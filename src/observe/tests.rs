@@ -29,7 +29,7 @@ fn counters_end_in_total_and_others_do_not() {
     let text = exposed(&Metrics::default());
     for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
         let (name, kind) = line.split_once(' ').unwrap();
-        // Those of Kafka's group coordinator are called counts there, and dashboards query that name.
+        // Kafka's group coordinator counters end in `_count`, and dashboards query those names.
         let is_kafkas = name.starts_with("kafka_server_group_coordinator_metrics_");
         let is_counter = name.ends_with("_total") || is_kafkas && name.ends_with("_count");
         assert_eq!(kind == "counter", is_counter, "{line}");
@@ -150,6 +150,6 @@ fn log_filters_are_checked() {
     }
     for filter in ["loud", "highwater=loud", "info,verbose"] {
         let error = check_log_filter(filter).unwrap_err().to_string();
-        assert!(error.starts_with(&format!("`{filter}` is no log filter: ")), "{error}");
+        assert!(error.starts_with(&format!("`{filter}` is not a valid log filter: ")), "{error}");
     }
 }

@@ -1,4 +1,5 @@
-//! 128-bit ids in Kafka's text form: URL-safe base64 of the 16 bytes without padding, 22 characters.
+//! 128-bit ids in Kafka's text form: URL-safe base64 of the 16 bytes without padding, 22
+//! characters.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,27 +11,27 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Uuid([u8; 16]);
 
-/// Identity of a topic; a topic created again under the same name has another one (KIP-516).
+/// The id of a topic (KIP-516). A topic re-created under the same name gets a new id.
 pub type TopicId = Uuid;
 
-/// Identity of a log directory, `directory.id` of `meta.properties` (KIP-858).
+/// The id of a log directory: `directory.id` in `meta.properties` (KIP-858).
 pub type DirectoryId = Uuid;
 
-/// The text is no 22-character base64url id.
+/// The error of parsing a [`Uuid`] from a string that is not 22 characters of URL-safe base64.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no id: 22 characters of URL-safe base64 are expected")]
+#[error("`{0}` is not a valid id: expected 22 characters of URL-safe base64")]
 pub struct InvalidUuid(String);
 
 impl Uuid {
-    /// All zero: "no id".
+    /// The all-zero id, which means "no id".
     pub const ZERO: Self = Self([0; 16]);
 
-    /// From the 16 bytes as on the wire.
+    /// Creates an id from its wire representation.
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// The 16 bytes as on the wire.
+    /// Returns the wire representation.
     pub const fn to_bytes(self) -> [u8; 16] {
         self.0
     }

@@ -1,7 +1,8 @@
-//! Vocabulary without behaviour: offsets, epochs, ids, names, times.
+//! Basic types: offsets, epochs, ids, names and timestamps.
 //!
-//! Every quantity that Kafka sends as a bare integer has its own type here, so that an offset cannot be passed where an
-//! epoch is meant. Nothing in this module does I/O, reads a clock or imports another module of the crate.
+//! Every quantity that Kafka sends as a plain integer has its own type, so that an offset cannot be
+//! passed where an epoch is expected. This module does no I/O, reads no clock and imports no other
+//! module of the crate.
 
 pub(crate) mod error_code;
 mod ids;
@@ -16,4 +17,5 @@ pub use names::{InvalidTopicName, TopicName, TopicPartition};
 pub use numbers::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
 };
+#[doc(hidden)]
 pub use transactions::{Marker, Outcome, ProducerIdAndEpoch, TransactionVersion};

@@ -1,4 +1,4 @@
-//! Topic names and what is built of them.
+//! Topic names and topic partitions.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -6,23 +6,24 @@ use std::sync::Arc;
 
 use super::PartitionIndex;
 
-/// A legal topic name: 1 to 249 of `[a-zA-Z0-9._-]`, neither `.` nor `..` (Kafka's `Topic.validate`). Cheap to clone.
+/// A valid topic name: 1 to 249 characters of `[a-zA-Z0-9._-]`, other than `.` and `..` (Kafka's
+/// `Topic.validate`). Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(Arc<str>);
 
-/// Why a topic name is refused; the text is Kafka's.
+/// Why a topic name is invalid. The messages match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTopicName {
-    /// The empty name.
+    /// The name is empty.
     #[error("the empty string is not allowed")]
     Empty,
-    /// `.` or `..`.
+    /// The name is `.` or `..`.
     #[error("'{0}' is not allowed")]
     Dots(String),
-    /// More than 249 characters: the directory name would not fit.
+    /// The name has more than 249 characters, which would not fit in a directory name.
     #[error("the length of '{0}' is longer than the max allowed length 249")]
     TooLong(String),
-    /// A character outside the legal set.
+    /// The name contains an illegal character.
     #[error(
         "'{0}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     )]
@@ -30,10 +31,10 @@ pub enum InvalidTopicName {
 }
 
 impl TopicName {
-    /// Longest legal name, in bytes.
+    /// The maximum length of a name, in bytes.
     pub const LENGTH_MAX: usize = 249;
 
-    /// Checks `name` and copies it.
+    /// Validates and copies `name`.
     pub fn new(name: &str) -> Result<Self, InvalidTopicName> {
         if name.is_empty() {
             return Err(InvalidTopicName::Empty);
@@ -51,7 +52,7 @@ impl TopicName {
         Ok(Self(name.into()))
     }
 
-    /// The name as text.
+    /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -75,17 +76,17 @@ impl fmt::Debug for TopicName {
     }
 }
 
-/// One partition of one topic, by name.
+/// A partition, identified by topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The topic.
+    /// The name of the topic.
     pub topic: TopicName,
-    /// The partition in it.
+    /// The index of the partition.
     pub partition: PartitionIndex,
 }
 
 impl fmt::Display for TopicPartition {
-    /// The directory name of the partition, `topic-0`.
+    /// Formats as the partition's directory name, such as `topic-0`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }

@@ -10,12 +10,13 @@ macro_rules! number {
         pub struct $name($raw);
 
         impl $name {
-            /// Wraps the raw protocol value; any value is representable, also Kafka's negative sentinels.
+            /// Wraps a raw protocol value. Every value is allowed, including Kafka's negative
+            /// sentinels.
             pub const fn new(raw: $raw) -> Self {
                 Self(raw)
             }
 
-            /// The raw protocol value.
+            /// Returns the raw protocol value.
             pub const fn get(self) -> $raw {
                 self.0
             }
@@ -30,37 +31,39 @@ macro_rules! number {
 }
 
 number!(
-    /// Position of a record in a partition. Ends are exclusive: a log that holds offsets 0..=9 ends at 10.
+    /// The position of a record in a partition. End offsets are exclusive: a log with offsets 0 to
+    /// 9 has the log end offset 10.
     Offset,
     i64
 );
 number!(
-    /// Generation of a partition's leadership (KIP-101, KIP-320). −1 where a message leaves it open.
+    /// The generation of a partition's leadership (KIP-101, KIP-320); −1 if unspecified.
     LeaderEpoch,
     i32
 );
 number!(
-    /// Identity of a producer, assigned from blocks in the metadata journal. −1 for a producer without idempotence.
+    /// The id of a producer, allocated in blocks through the metadata log; −1 for a non-idempotent
+    /// producer.
     ProducerId,
     i64
 );
 number!(
-    /// Generation of a producer id; a higher one fences the lower ones.
+    /// The generation of a producer id. A higher epoch fences lower ones.
     ProducerEpoch,
     i16
 );
 number!(
-    /// Number of a node, Kafka's `node.id`.
+    /// The id of a node: Kafka's `node.id`.
     BrokerId,
     i32
 );
 number!(
-    /// Number of a partition within its topic, from 0.
+    /// The index of a partition within its topic, starting at 0.
     PartitionIndex,
     i32
 );
 number!(
-    /// Milliseconds since 1970-01-01 UTC, as record timestamps are. −1 means "no timestamp".
+    /// Milliseconds since the Unix epoch, as in record timestamps; −1 means "no timestamp".
     Timestamp,
     i64
 );
@@ -71,9 +74,9 @@ impl Offset {
     /// Kafka's −1: no offset, not found.
     pub const NONE: Self = Self::new(-1);
 
-    /// The offset `count` records further on.
+    /// Returns the offset `count` records later, saturating on overflow.
     pub const fn plus(self, count: i64) -> Self {
-        // The base offset of a stored batch lies outside its checksum, and may be anything.
+        // The base offset of a stored batch is not covered by its checksum, so it can be any value.
         Self(self.0.saturating_add(count))
     }
 }

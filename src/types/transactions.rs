@@ -1,15 +1,15 @@
-//! Who writes in a transaction, and how it ends.
+//! Transactional producers and transaction markers.
 
 use std::fmt;
 
 use super::{ProducerEpoch, ProducerId};
 
-/// A producer as partitions and coordinators know it (Kafka's `ProducerIdAndEpoch`).
+/// A producer id with its epoch (Kafka's `ProducerIdAndEpoch`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerIdAndEpoch {
-    /// Which producer.
+    /// The producer id.
     pub id: ProducerId,
-    /// Which life of it: a newer one fences the older ones.
+    /// The producer epoch. A higher epoch fences lower ones.
     pub epoch: ProducerEpoch,
 }
 
@@ -27,33 +27,37 @@ impl fmt::Display for ProducerIdAndEpoch {
 /// How a transaction ends (Kafka's `TransactionResult`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// Its records count.
+    /// The transaction's records become visible to `read_committed` consumers.
     Commit,
-    /// Its records never were.
+    /// `read_committed` consumers skip the transaction's records.
     Abort,
 }
 
-/// The end of a transaction in one partition (Kafka's `EndTransactionMarker`).
+/// A transaction marker, which ends a transaction in one partition (Kafka's
+/// `EndTransactionMarker`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Whose transaction. The epoch is that of the marker, which is above the one of the records where the transaction was of
-    /// version 2 (KIP-890) or its producer was fenced.
+    /// The transaction's producer. The marker's epoch is higher than that of the records under
+    /// transaction version 2 (KIP-890), or if the producer was fenced.
     pub producer: ProducerIdAndEpoch,
-    /// How it ends.
+    /// Commit or abort.
     pub outcome: Outcome,
-    /// Leader epoch of the coordinator's partition; a partition takes no marker of an older coordinator.
+    /// The leader epoch of the coordinator's partition. Markers from an older coordinator are
+    /// rejected.
     pub coordinator_epoch: i32,
-    /// The rules that the transaction was under.
+    /// The protocol version of the transaction.
     pub version: TransactionVersion,
 }
 
-/// The rules that a transaction is under, which the client's requests choose (Kafka's `TransactionVersion`). Versions 0 and 1
-/// differ only in what coordinators write down.
+/// The transaction protocol, as selected by the client's request versions (Kafka's
+/// `TransactionVersion`). Versions 0 and 1 differ only in the coordinator's record format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum TransactionVersion {
-    /// Partitions are added by AddPartitionsToTxn; the epoch stays from transaction to transaction (KIP-98).
+    /// Partitions are added with AddPartitionsToTxn, and the epoch does not change between
+    /// transactions (KIP-98).
     #[default]
     V1,
-    /// Partitions are added by writing to them; every end of a transaction raises the epoch (KIP-890).
+    /// Partitions are added implicitly by Produce, and the epoch is bumped after every transaction
+    /// (KIP-890).
     V2,
 }

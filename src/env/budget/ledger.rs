@@ -1,12 +1,12 @@
-//! The counters and queues behind a budget and all its pools.
+//! The counters and queues of a budget and its pools.
 //!
-//! Each pool has a queue in order of arrival. Its first waiter is *protected*: later takers may
-//! overtake it only with memory that it does not need, so it waits for those who came before it and
-//! for nobody else. Small takers can always overtake within [`EXPRESS_SHARE`] of the pool, so a
-//! large waiter behind a stalled peer does not stop ordinary traffic. A waiter that cannot fit
-//! beside long-lived state is not protected: it would block the pool to no purpose.
+//! Each pool has a FIFO queue. Its first waiter is *protected*: later requests may overtake it only
+//! with memory that it does not need, so it waits only for earlier holders. Small requests can
+//! always overtake within [`EXPRESS_SHARE`] of the pool, so a large waiter blocked by a stalled
+//! client does not stop ordinary traffic. A waiter that cannot fit alongside long-lived state is
+//! not protected, because it would block the pool indefinitely.
 //!
-//! Counters change under one lock, which is held for arithmetic only, and are read without it.
+//! Counters are changed under one lock, which is held only for arithmetic, and are read without it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -19,18 +19,18 @@ use tokio::sync::Notify;
 
 use super::pool::{Pool, Role};
 
-/// Small takers that overtake a waiter may together hold one byte in so many of their pool.
+/// Small requests that overtake a waiter may together hold `1 / EXPRESS_SHARE` of their pool.
 const EXPRESS_SHARE: usize = 16;
 
-/// A taker is small up to one byte in so many of its pool.
+/// A request is small up to `1 / SMALL_SHARE` of its pool.
 const SMALL_SHARE: usize = 64;
 
-/// One byte in so many of the budget is never given to long-lived state and caches.
+/// `1 / REQUESTS_RESERVE_SHARE` of the budget is never given to long-lived state and caches.
 const REQUESTS_RESERVE_SHARE: usize = 8;
 
 const POOLS: usize = Pool::ALL.len();
 
-/// A place in a queue; later arrivals have larger ones.
+/// A position in a queue. Later arrivals have higher tickets.
 pub(super) type Ticket = u64;
 
 #[derive(Debug)]
@@ -49,11 +49,11 @@ pub(super) struct Ledger {
 impl UnwindSafe for Ledger {}
 impl RefUnwindSafe for Ledger {}
 
-/// What one permit holds.
+/// The bytes held by one permit.
 #[derive(Debug, Default)]
 pub(super) struct Grant {
     bytes: usize,
-    /// The waiter that was overtaken, and with how many of these bytes.
+    /// The waiter that this grant overtook, and by how many bytes.
     overtook: Option<(Ticket, usize)>,
 }
 
@@ -76,7 +76,7 @@ struct Waiter {
 struct Protected {
     ticket: Ticket,
     bytes: usize,
-    /// Held by those who overtook it.
+    /// The bytes held by grants that overtook this waiter.
     overtaken_bytes: usize,
 }
 
@@ -133,13 +133,13 @@ impl Ledger {
         }
     }
 
-    /// Grows `grant` to `bytes` if a newcomer may have the difference now.
+    /// Grows `grant` to `bytes` if a new request for the difference would be admitted.
     pub(super) fn try_grow(&self, pool: Pool, grant: &mut Grant, bytes: usize) -> bool {
         let mut queues = self.queues.lock();
         self.admit_later(pool, &mut queues[pool as usize], grant, bytes - grant.bytes)
     }
 
-    /// Sets `grant` to `bytes` whatever the limits say.
+    /// Sets `grant` to `bytes` regardless of the limits.
     pub(super) fn resize(&self, pool: Pool, grant: &mut Grant, bytes: usize) {
         let mut queues = self.queues.lock();
         if bytes >= grant.bytes {
@@ -171,7 +171,7 @@ impl Ledger {
         Poll::Ready(queue.granted.remove(&ticket).expect("a ticket is waiting or granted"))
     }
 
-    /// Takes a ticket out of its queue, and returns its grant unless that was collected.
+    /// Removes a ticket from its queue, and releases its grant if that was not collected.
     pub(super) fn leave(&self, pool: Pool, ticket: Ticket) {
         let mut queues = self.queues.lock();
         let queue = &mut queues[pool as usize];
@@ -183,7 +183,8 @@ impl Ledger {
         self.serve(&mut queues);
     }
 
-    /// Grants what can be granted. Later stages of a request come first: they free memory.
+    /// Grants memory to waiters. Pools of later request stages go first, because completing them
+    /// frees memory.
     fn serve(&self, queues: &mut [Queue; POOLS]) {
         let mut is_short = false;
         for pool in Pool::ALL.into_iter().rev() {
@@ -228,7 +229,8 @@ impl Ledger {
 
     fn admits_first(&self, pool: Pool, first: Protected) -> bool {
         let limit = pool.limit_bytes(self.limit_bytes);
-        // The express share is on top: otherwise a waiter for the whole pool would never be served.
+        // The express share does not count here; otherwise a waiter for the whole pool would
+        // starve.
         let express = first.overtaken_bytes.min(limit / EXPRESS_SHARE);
         let used = self.used_by(pool);
         let is_alone = pool.role() == Role::Completion && used <= first.overtaken_bytes;
@@ -268,7 +270,7 @@ impl Ledger {
             && (matches!(pool.role(), Role::Transient | Role::Completion) || leaves_reserve())
     }
 
-    /// The most that a waiter of `pool` can get by waiting.
+    /// Returns the most memory that a waiter of `pool` can ever be granted.
     fn capacity(&self, pool: Pool) -> usize {
         let limit = pool.limit_bytes(self.limit_bytes);
         match pool.role() {

@@ -1,4 +1,4 @@
-//! The pools of the byte budget and their limits.
+//! The pools of the memory budget and their limits.
 
 /// What memory is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Pool {
         }
     }
 
-    /// The most that this pool may hold of a budget of `budget_bytes`.
+    /// Returns this pool's limit within a budget of `budget_bytes`.
     pub(super) fn limit_bytes(self, budget_bytes: usize) -> usize {
         match self {
             Self::Requests => budget_bytes,
@@ -64,7 +64,7 @@ impl Pool {
         }
     }
 
-    /// How the pool behaves when the whole budget is short.
+    /// Returns how the pool behaves when the whole budget is exhausted.
     pub(super) fn role(self) -> Role {
         match self {
             Self::Requests | Self::Decompression => Role::Transient,
@@ -75,7 +75,7 @@ impl Pool {
     }
 }
 
-/// How a pool behaves when the whole budget is short.
+/// How a pool behaves when the whole budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// Held while a request is in progress.
@@ -83,8 +83,8 @@ pub(super) enum Role {
     /// Needed to complete a request that already holds memory. If it had to wait for the whole
     /// budget, requests could wait for each other, so one at a time may exceed the budget.
     Completion,
-    /// Held for long: waiting for it to be released is pointless.
+    /// Long-lived, so waiting for its release is pointless.
     State,
-    /// Can be dropped, and does not grow while anyone waits for the whole budget.
+    /// Can be evicted, and does not grow while the whole budget has a waiter.
     Cache,
 }

@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn a_permit_grows_beyond_the_budget_and_everyone_else_is_refused_until_it_shrinks() {
     let budget = ByteBudget::new(10);
-    let mut permit = budget.try_take(4).expect("room");
+    let mut permit = budget.try_take(4).expect("within the budget");
     permit.resize(14);
     assert_eq!((budget.used_bytes(), permit.bytes()), (14, 14));
     assert!(budget.try_take(1).is_none());
@@ -19,7 +19,7 @@ fn a_permit_grows_beyond_the_budget_and_everyone_else_is_refused_until_it_shrink
 #[tokio::test]
 async fn whoever_waits_hears_of_a_permit_that_shrinks() {
     let budget = ByteBudget::new(10);
-    let mut permit = budget.try_take(10).expect("room");
+    let mut permit = budget.try_take(10).expect("within the budget");
     let waiting = crate::env::spawn({
         let budget = Arc::clone(&budget);
         async move { budget.take(5).await.map(|permit| permit.bytes()) }
@@ -65,7 +65,7 @@ fn a_steady_load_of_small_takers_does_not_starve_a_large_one() {
     let budget = ByteBudget::new(1_000);
     let mut load: std::collections::VecDeque<_> = (0..90).map(|_| budget.try_take(10)).collect();
     let mut large = queued(&budget, 800);
-    // Each small permit that is released is asked for again at once.
+    // Each released small permit is immediately requested again.
     for _ in 0..90 {
         load.pop_front();
         load.push_back(budget.try_take(10));
@@ -80,7 +80,7 @@ fn waiters_of_equal_size_are_served_in_the_order_of_their_arrival() {
     let mut waiters: Vec<_> = (0..5).map(|_| queued(&budget, 600)).collect();
     while !waiters.is_empty() {
         drop(held);
-        assert!(budget.try_take(600).is_none(), "a newcomer goes behind them");
+        assert!(budget.try_take(600).is_none(), "a new request queues after the waiters");
         assert!(waiters[1..].iter_mut().all(|later| poll(later).is_none()));
         held = poll(&mut waiters.remove(0));
         assert!(held.is_some());
@@ -103,7 +103,7 @@ fn a_waiter_that_cannot_fit_beside_long_lived_state_holds_up_nobody() {
     let state = budget.pool(Pool::Coordinators).try_take(500).expect("half");
     let mut large = queued(&budget, 900);
     assert!(budget.try_take(500).is_some());
-    assert!(!budget.is_short(), "nobody gives memory up for it");
+    assert!(!budget.is_short(), "caches are not evicted for it");
     drop(state);
     assert!(poll(&mut large).is_some());
 }

@@ -1,74 +1,43 @@
-//! A checked cursor over a frame.
+//! A bounds-checked reader of primitive types.
 
 use std::str;
 
 use crate::types::Uuid;
 
-/// Why bytes from a peer are refused. Kafka closes the connection in each of these cases.
+/// Why a request cannot be decoded. Kafka closes the connection in each of these cases.
+///
+/// In every variant, `at` is the byte position of the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// A field goes beyond the end.
+    /// A field extends past the end of the input.
     #[error("the request ends inside the field at byte {at}")]
-    Truncated {
-        /// Where the field begins.
-        at: usize,
-    },
-    /// A count that the remaining bytes cannot hold.
+    Truncated { at: usize },
+    /// An element count that cannot fit in the remaining bytes.
     #[error("an array of {count} elements at byte {at} with {remaining} bytes left")]
-    Count {
-        /// Elements claimed.
-        count: usize,
-        /// Where the count is.
-        at: usize,
-        /// Bytes behind the count.
-        remaining: usize,
-    },
-    /// More array elements than one request may have.
+    Count { count: usize, at: usize, remaining: usize },
+    /// A request has too many array elements in total.
     #[error("more than {limit} array elements in one request")]
-    TooManyElements {
-        /// The most there may be.
-        limit: usize,
-    },
+    TooManyElements { limit: usize },
     /// A negative length or count other than the null marker.
-    #[error("the length {length} at byte {at}")]
-    NegativeLength {
-        /// As on the wire.
-        length: i32,
-        /// Where it is.
-        at: usize,
-    },
+    #[error("invalid length {length} at byte {at}")]
+    NegativeLength { length: i32, at: usize },
     /// A string longer than Kafka accepts in any version.
-    #[error("a string of {len} bytes at byte {at}")]
-    TextTooLong {
-        /// Its length.
-        len: usize,
-        /// Where it is.
-        at: usize,
-    },
-    /// A varint of more than 32 bits.
+    #[error("a string of {len} bytes at byte {at} exceeds the limit")]
+    TextTooLong { len: usize, at: usize },
     #[error("a varint of more than 32 bits at byte {at}")]
-    Varint {
-        /// Where it is.
-        at: usize,
-    },
-    /// Null where there must be a value.
-    #[error("null at byte {at}")]
-    Null {
-        /// Where it is.
-        at: usize,
-    },
-    /// A string that is not UTF-8.
+    Varint { at: usize },
+    /// A non-nullable field is null.
+    #[error("unexpected null at byte {at}")]
+    Null { at: usize },
     #[error("a string that is not UTF-8 at byte {at}")]
-    Utf8 {
-        /// Where it is.
-        at: usize,
-    },
+    Utf8 { at: usize },
 }
 
-/// The longest string of any version: what a classic length can say, and what Kafka accepts where the length is compact.
+/// The maximum string length: the range of an `i16` length, which Kafka also enforces for compact
+/// strings.
 pub const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
-/// A cursor that never reads beyond its bytes and never allocates.
+/// A cursor that never reads out of bounds and never allocates.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
@@ -77,23 +46,22 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Begins at the first of `bytes`; `flexible` versions have compact lengths and tags.
+    /// Starts at the beginning of `bytes`. `flexible` versions have compact lengths and tagged
+    /// fields.
     pub fn new(bytes: &'a [u8], flexible: bool) -> Self {
         Self { bytes, at: 0, flexible }
     }
 
-    /// Begins at position `at`, which is within `bytes`.
+    /// Starts at position `at`, which must be within `bytes`.
     pub fn at(bytes: &'a [u8], at: usize, flexible: bool) -> Self {
-        assert!(at <= bytes.len(), "a reader begins within its bytes");
+        assert!(at <= bytes.len(), "the start position is within the input");
         Self { bytes, at, flexible }
     }
 
-    /// Position of the next byte.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// Bytes left.
     pub fn remaining(&self) -> usize {
         self.bytes.len() - self.at
     }
@@ -103,37 +71,30 @@ impl<'a> Reader<'a> {
         &self.bytes[self.at..]
     }
 
-    /// True where lengths are compact.
     pub fn is_flexible(&self) -> bool {
         self.flexible
     }
 
-    /// The next byte.
     pub fn byte(&mut self) -> Result<u8, Malformed> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// A 16-bit integer.
     pub fn int16(&mut self) -> Result<i16, Malformed> {
         self.array().map(i16::from_be_bytes)
     }
 
-    /// A 32-bit integer.
     pub fn int32(&mut self) -> Result<i32, Malformed> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// A 64-bit integer.
     pub fn int64(&mut self) -> Result<i64, Malformed> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// An id.
     pub fn uuid(&mut self) -> Result<Uuid, Malformed> {
         self.array().map(Uuid::from_bytes)
     }
 
-    /// A string that may be null.
     pub fn nullable_text(&mut self) -> Result<Option<&'a str>, Malformed> {
         let at = self.at;
         let Some(len) = self.text_len()? else { return Ok(None) };
@@ -141,13 +102,12 @@ impl<'a> Reader<'a> {
         Ok(Some(text))
     }
 
-    /// A string.
     pub fn text(&mut self) -> Result<&'a str, Malformed> {
         let at = self.at;
         self.nullable_text()?.ok_or(Malformed::Null { at })
     }
 
-    /// Length of a string in bytes, 32,767 at most as in Kafka; `None` for null.
+    /// Reads a string length of at most 32,767 bytes, as in Kafka. Returns `None` for null.
     pub fn text_len(&mut self) -> Result<Option<usize>, Malformed> {
         let at = self.at;
         if self.flexible {
@@ -160,7 +120,7 @@ impl<'a> Reader<'a> {
         length_or_null(length.into(), at)
     }
 
-    /// Bytes or records; `None` for null.
+    /// Reads a nullable byte array or record set.
     pub fn nullable_bytes(&mut self) -> Result<Option<&'a [u8]>, Malformed> {
         match self.len()? {
             Some(len) => self.take(len).map(Some),
@@ -168,7 +128,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Length of bytes or number of elements; `None` for null. Not yet compared with what remains.
+    /// Reads a byte length or element count, without checking it against the remaining bytes.
+    /// Returns `None` for null.
     pub fn len(&mut self) -> Result<Option<usize>, Malformed> {
         if self.flexible {
             return Ok((self.varint()? as usize).checked_sub(1));
@@ -178,33 +139,34 @@ impl<'a> Reader<'a> {
         length_or_null(length, at)
     }
 
-    /// The number of elements of an array, 0 for null, refused if the remaining bytes cannot hold so many elements of at
-    /// least `least` bytes.
+    /// Reads an element count, treating null as 0. Fails if that many elements of at least `least`
+    /// bytes cannot fit in the remaining input.
     pub fn elements(&mut self, least: usize) -> Result<usize, Malformed> {
         let at = self.at;
         let count = self.len()?.unwrap_or(0);
         self.fits(count, least, at)
     }
 
-    /// As [`Reader::elements`], for an array that may not be null.
+    /// Like [`Reader::elements`], for a non-nullable array.
     pub fn elements_not_null(&mut self, least: usize) -> Result<usize, Malformed> {
         let at = self.at;
         let count = self.len()?.ok_or(Malformed::Null { at })?;
         self.fits(count, least, at)
     }
 
-    /// The number of tags, refused if the remaining bytes cannot hold them. 0 where the version has none.
+    /// Reads the number of tagged fields, which must fit in the remaining input. Returns 0 for an
+    /// inflexible version.
     pub fn tag_count(&mut self) -> Result<usize, Malformed> {
         if !self.flexible {
             return Ok(0);
         }
         let at = self.at;
         let count = self.varint()? as usize;
-        // A tag is a number and a size: two bytes at least.
+        // A tagged field has a tag and a size, so it takes at least two bytes.
         self.fits(count, 2, at)
     }
 
-    /// Skips one tag.
+    /// Skips one tagged field.
     pub fn skip_tag(&mut self) -> Result<(), Malformed> {
         self.tagged_field().map(|_| ())
     }
@@ -216,20 +178,20 @@ impl<'a> Reader<'a> {
         Ok((tag, self.take(size)?))
     }
 
-    /// Skips the tags that end a struct of a flexible version.
+    /// Skips the tagged fields at the end of a struct.
     pub fn skip_tags(&mut self) -> Result<(), Malformed> {
         let count = self.tag_count()?;
         (0..count).try_for_each(|_| self.skip_tag())
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
     pub fn take(&mut self, len: usize) -> Result<&'a [u8], Malformed> {
         let taken = self.rest().get(..len).ok_or(Malformed::Truncated { at: self.at })?;
         self.at += len;
         Ok(taken)
     }
 
-    /// An unsigned varint of at most 32 bits.
+    /// Reads an unsigned varint of at most 32 bits.
     pub(super) fn varint(&mut self) -> Result<u32, Malformed> {
         let at = self.at;
         let mut value = 0_u64;

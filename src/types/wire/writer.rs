@@ -1,11 +1,11 @@
-//! Primitive values appended to a growing buffer.
+//! A writer of primitive types into a growing buffer.
 
 use bytes::{BufMut, BytesMut};
 
 use super::reader::TEXT_BYTES_MAX;
 use crate::types::Uuid;
 
-/// Appends values to a buffer. `flexible` versions have compact lengths and tags.
+/// Appends values to a buffer. `flexible` versions have compact lengths and tagged fields.
 #[derive(Clone, Debug)]
 pub struct Writer {
     buffer: BytesMut,
@@ -13,32 +13,27 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// An empty buffer with room for `capacity` bytes.
     pub fn new(capacity: usize, flexible: bool) -> Self {
         Self { buffer: BytesMut::with_capacity(capacity), flexible }
     }
 
-    /// A 16-bit integer.
     pub fn int16(&mut self, value: i16) {
         self.buffer.put_i16(value);
     }
 
-    /// A 32-bit integer.
     pub fn int32(&mut self, value: i32) {
         self.buffer.put_i32(value);
     }
 
-    /// A 64-bit integer.
     pub fn int64(&mut self, value: i64) {
         self.buffer.put_i64(value);
     }
 
-    /// An id.
     pub fn uuid(&mut self, value: Uuid) {
         self.buffer.put_slice(&value.to_bytes());
     }
 
-    /// A string, or null. One longer than a classic length can say is cut at a character.
+    /// Writes a nullable string. One longer than 32,767 bytes is truncated at a character boundary.
     pub fn text(&mut self, text: Option<&str>) {
         let Some(text) = text else {
             return if self.flexible { self.varint(0) } else { self.int16(-1) };
@@ -52,12 +47,12 @@ impl Writer {
         self.buffer.put_slice(text.as_bytes());
     }
 
-    /// Bytes as they are.
+    /// Appends `bytes` without a length prefix.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.buffer.put_slice(bytes);
     }
 
-    /// The length of bytes or the number of elements that follow; `None` for null.
+    /// Writes a byte length or element count; `None` writes null.
     pub fn len(&mut self, len: Option<usize>) {
         match (len, self.flexible) {
             (Some(len), true) => self.varint(len as u32 + 1),
@@ -67,25 +62,24 @@ impl Writer {
         }
     }
 
-    /// The number of tags that follow; nothing where the version has none.
+    /// Writes the number of tagged fields, or nothing in an inflexible version.
     pub fn tag_count(&mut self, count: u32) {
         if self.flexible {
             self.varint(count);
         }
     }
 
-    /// Number and size of a tag.
+    /// Writes the tag and size of a tagged field.
     pub fn tag(&mut self, number: u32, size: u32) {
         self.varint(number);
         self.varint(size);
     }
 
-    /// What was written since the last call. The allocation is shared with what follows.
+    /// Takes the bytes written since the last call. They share their allocation with later writes.
     pub fn split(&mut self) -> BytesMut {
         self.buffer.split()
     }
 
-    /// The buffer.
     pub fn into_inner(self) -> BytesMut {
         self.buffer
     }
