@@ -25,7 +25,7 @@
 mod directories;
 #[cfg(test)]
 mod metrics_page;
-mod understanding;
+mod preflight;
 mod unenforced;
 
 use std::io;
@@ -43,7 +43,7 @@ use crate::observe::{Health, Metrics, Phase};
 use crate::storage::OpenDirectoryError;
 
 #[doc(hidden)]
-pub use understanding::{Claimed, Understanding};
+pub use self::preflight::{Claimed, Understanding};
 
 /// How long shutdown waits for in-flight requests to complete.
 ///

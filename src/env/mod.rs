@@ -10,10 +10,10 @@ mod clock;
 mod disk;
 mod files;
 mod inputs;
+mod io_errors;
 mod lost_writes;
 mod mapped;
 mod memory;
-mod no_room;
 mod overlay;
 mod pinned;
 mod private_file;
@@ -25,6 +25,9 @@ mod tasks;
 
 use std::sync::Arc;
 
+pub(crate) use self::io_errors::is_out_of_descriptors;
+#[doc(hidden)]
+pub use self::io_errors::{is_no_room, is_of_a_name};
 pub(crate) use budget::Pool;
 #[doc(hidden)]
 pub use budget::{ByteBudget, BytePermit, GrowingPermit, NotCovered};
@@ -40,9 +43,6 @@ pub use mapped::MappedFile;
 pub use memory::memory_limit;
 #[doc(hidden)]
 pub use memory::{bound_allocator, give_memory_back};
-pub(crate) use no_room::is_out_of_descriptors;
-#[doc(hidden)]
-pub use no_room::{is_no_room, is_of_a_name};
 #[doc(hidden)]
 pub use overlay::{Change, Overlay};
 pub(crate) use pinned::{PinnedFile, Pins};

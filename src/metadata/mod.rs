@@ -6,30 +6,30 @@
 
 mod apply;
 mod change;
-mod changes;
 mod collisions;
 mod compat;
-mod directory_choice;
+mod compatibility;
 mod image;
 pub mod journal;
 mod lifecycle;
-mod opening;
+mod open;
+mod placement;
+mod planner;
 pub mod records;
-mod serving;
 mod size_limit;
 mod spare_maps;
 mod store;
 
+pub use self::compatibility::Serving;
+pub use self::open::{FoundMetadata, OpenMetadata, OpenMetadataError, Understood};
 pub use apply::{ApplyError, ImageBuilder, Replay};
 pub use change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
 pub(crate) use collisions::CollisionIndex;
 pub use image::{ConfigResource, Image, PartitionState, QuorumState, Topic};
-pub use opening::{FoundMetadata, OpenMetadata, OpenMetadataError, Understood};
 pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,
 };
-pub use serving::Serving;
 pub use store::{ImageListener, MetadataStore};

@@ -17,13 +17,14 @@ use super::apply::{ImageBuilder, Spares};
 use super::change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
-use super::changes::{LocalBroker, Planner};
 use super::collisions::CollisionIndex;
-use super::directory_choice::LogDirectories;
 use super::image::Image;
 use super::journal::{AppendError, Journal};
 use super::lifecycle::Node;
-use super::opening::{self, OpenMetadata, OpenMetadataError, Understood};
+use super::open as opening;
+use super::open::{OpenMetadata, OpenMetadataError, Understood};
+use super::placement::LogDirectories;
+use super::planner::{LocalBroker, Planner};
 use super::size_limit::SizeLimit;
 use crate::env::{Env, is_no_room};
 use crate::storage::LogDirectory;

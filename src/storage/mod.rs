@@ -9,19 +9,19 @@ pub mod checkpoint_file;
 mod clean_shutdown;
 mod directory_name;
 mod error;
-mod found_directory;
+mod inspect;
 mod log_directory;
 pub(crate) mod manifest;
 mod meta_properties;
 pub(crate) mod quarantine;
 
+pub use self::inspect::FoundDirectory;
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};
 pub use clean_shutdown::CleanShutdown;
 pub use directory_name::{
     DirectoryName, METADATA_DIRECTORY, NAME_LENGTH_MAX, deleted_name, future_name, stray_name,
 };
 pub use error::OpenDirectoryError;
-pub use found_directory::FoundDirectory;
 pub(crate) use log_directory::LOCK_FILE;
 pub use log_directory::{Checkpoint, LastStop, LogDirectory};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};

@@ -8,8 +8,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::names::{FileKind, SnapshotId, segment};
-use super::torn::{self, Tail};
+use super::file_names::{FileKind, SnapshotId, segment};
+use super::torn_tail as torn;
+use super::torn_tail::Tail;
 use super::walk::{Verdict, WalkError, walk};
 use super::{quorum_state, snapshot};
 use crate::env::{File, FileSystem, OpenMode};

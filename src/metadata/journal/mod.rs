@@ -12,26 +12,26 @@
 //! [`Journal`] belongs to the store that opened it and is used by one thread at a time.
 
 mod batches;
+mod file_names;
 mod load;
-mod names;
 pub mod quorum_state;
 pub mod rewind;
 pub(crate) mod salvage;
 mod snapshot;
-mod torn;
+mod torn_tail;
 mod walk;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use self::file_names::SnapshotId;
 pub use batches::BatchWriter;
 pub(crate) use load::load_stopped;
 pub use load::{ActiveSegment, LoadError, Loaded, load};
-pub use names::SnapshotId;
 pub use snapshot::replay as replay_snapshot;
 
-use self::names::{FileKind, segment};
+use self::file_names::{FileKind, segment};
 use super::image::Image;
 pub use super::records::{ControlRecord, Voter};
 use crate::env::{FileSystem, OpenMode, is_no_room, write_atomically};

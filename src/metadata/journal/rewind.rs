@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use super::BatchWriter;
 use super::batches;
+use super::file_names::{FileKind, SnapshotId, segment};
 use super::load::{LoadError, Loaded, load};
-use super::names::{FileKind, SnapshotId, segment};
 use super::walk::{Verdict, WalkError, walk};
 use crate::env::{FileSystem, OpenMode};
 use crate::log::scan::{StoredBatch, scan};

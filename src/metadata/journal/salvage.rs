@@ -8,9 +8,9 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use super::file_names::{SnapshotId, segment};
 use super::load::{LoadError, Names, clean_shutdown, load_snapshot};
-use super::names::{SnapshotId, segment};
-use super::torn::lacks_clean_stop;
+use super::torn_tail::lacks_clean_stop;
 use super::walk::{Verdict, WalkError, walk_from};
 use super::{batches, begin_segment, put_snapshot, retire_below, snapshot};
 use crate::env::{File, FileSystem, OpenMode};

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::apply::{ApplyError, ImageBuilder, Replay};
+use super::compatibility as serving;
+use super::compatibility::Serving;
 use super::image::Image;
 use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, Loaded};
 use super::lifecycle::{self, Formatted, Node};
 use super::records::{Endpoint, MetadataRecord};
-use super::serving::{self, Serving};
 use crate::env::{EntryKind, Env, FileSystem};
 use crate::storage::{DirectoryName, LogDirectory, METADATA_DIRECTORY};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};

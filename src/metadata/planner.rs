@@ -11,7 +11,7 @@ use super::apply::ImageBuilder;
 use super::change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
-use super::directory_choice::{DirectoryChoice, LogDirectories, UNASSIGNED};
+use super::placement::{DirectoryChoice, LogDirectories, UNASSIGNED};
 use super::records::{
     ConfigRecord, MetadataRecord, PRODUCER_ID_BLOCK, PartitionChange, PartitionRecord, ProducerIds,
     TopicRecord, directories_supported,
