@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::apply::{ApplyError, ImageBuilder, Replay};
-use super::compatibility as serving;
-use super::compatibility::Serving;
+use super::compatibility::{self, Serving};
 use super::image::Image;
 use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, Loaded};
 use super::lifecycle::{self, Formatted, Node};
@@ -154,7 +153,7 @@ impl Understood {
             true => Some(read_formatted(files, &found.directory, &mut loaded)?),
             false => None,
         };
-        let refusals = serving::refusals(&loaded.image, &found.serving);
+        let refusals = compatibility::refusals(&loaded.image, &found.serving);
         if !refusals.is_empty() {
             return Err(OpenMetadataError::CannotServe { directory, refusals });
         }

@@ -21,8 +21,7 @@ use super::collisions::CollisionIndex;
 use super::image::Image;
 use super::journal::{AppendError, Journal};
 use super::lifecycle::Node;
-use super::open as opening;
-use super::open::{OpenMetadata, OpenMetadataError, Understood};
+use super::open::{self, OpenMetadata, OpenMetadataError, Understood};
 use super::placement::LogDirectories;
 use super::planner::{LocalBroker, Planner};
 use super::size_limit::SizeLimit;
@@ -88,7 +87,7 @@ impl MetadataStore {
     /// Opens a validated metadata log for writing: formats it if it is new, registers this node in
     /// a new epoch and elects it leader of every eligible partition. Blocks.
     pub fn lead(args: OpenMetadata, understood: Understood) -> Result<Self, OpenMetadataError> {
-        let opened = opening::open(&args, understood)?;
+        let opened = open::open(&args, understood)?;
         let usable = opened.node.log_directories.clone();
         Ok(Self {
             directory: args.directory,

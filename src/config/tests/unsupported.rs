@@ -24,7 +24,7 @@ fn an_authorizer_is_refused_unless_running_open_is_accepted() {
     assert!(refused.contains("highwater.allow.unenforced.acls=true"), "{refused}");
     let warned = warnings(&format!("{AUTHORIZER}highwater.allow.unenforced.acls=true")).concat();
     assert!(warned.contains("authorizer.class.name has no effect: every client may"), "{warned}");
-    assert!(!warned.contains("there is no setting"), "{warned}");
+    assert!(!warned.contains("unknown setting"), "{warned}");
     assert_eq!(warnings("authorizer.class.name="), [""; 0]);
 }
 

@@ -1,5 +1,4 @@
-//! Fetch (1): a writer for responses of versions 4-18 that puts records between the fields without copying them. Requests go
-//! through the generated decoder.
+//! Fetch (1): a zero-copy writer for response versions 4-18. Requests use the generated decoder.
 
 use kafka_protocol::messages::FetchRequest;
 
@@ -13,57 +12,54 @@ use crate::types::{BrokerId, LeaderEpoch, Offset, PartitionIndex};
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 12;
 
-/// First version that tells where leaders are.
+/// The first version with leader endpoints.
 const LEADER_ENDPOINTS_FROM: i16 = 16;
 
-/// Room for where one is.
+/// The initial buffer size for a leader endpoint.
 const LEADER_ENDPOINT_BYTES: usize = 64;
 
-/// Last version that the generated codec knows. Version 18 adds one tagged field, which only followers send (KIP-1166): without
-/// it, its requests and responses are those of version 17.
+/// The latest version that the generated codec supports. Version 18 only adds a tagged field that
+/// followers send (KIP-1166), so it is decoded as version 17.
 pub const GENERATED_TO: i16 = 17;
 
-/// Reads a Fetch request.
 pub fn request(request: &Request) -> Result<FetchRequest, Disconnect> {
     decode_body(request.body.clone(), request.version.min(GENERATED_TO))
 }
 
-/// What a Fetch response says as a whole.
+/// The top-level fields of a Fetch response.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchHead {
-    /// How long the client is to pause.
+    /// `throttle_time_ms`.
     pub throttle_ms: i32,
-    /// Error of the request as a whole (since version 7): then there are no topics.
+    /// The top-level error (since version 7). A response with an error has no topics.
     pub error: ErrorCode,
     /// Fetch session, 0 for none (since version 7).
     pub session_id: i32,
 }
 
-/// What is answered for one partition beside the records.
+/// The fields of one partition in a Fetch response, other than its records.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchPartition<'a> {
-    /// Which.
     pub index: PartitionIndex,
-    /// Success or why not.
     pub error: ErrorCode,
     /// −1 on error.
     pub high_watermark: Offset,
     /// −1 on error.
     pub last_stable_offset: Offset,
-    /// −1 on error (since version 5).
+    /// The log start offset; −1 on error (since version 5).
     pub log_start: Offset,
     /// `Some`, possibly empty, for read_committed; null otherwise.
     pub aborted: Option<&'a [AbortedTransaction]>,
-    /// −1: read here (since version 11).
+    /// −1 to keep reading from this broker (since version 11).
     pub preferred_read_replica: BrokerId,
-    /// Where the reader's log and ours part, with the end of that epoch (since version 12).
+    /// The epoch at which the client's log diverges, and its end offset (since version 12).
     pub diverging_epoch: Option<(LeaderEpoch, Offset)>,
-    /// Whom to ask instead, in which epoch (since version 12).
+    /// The leader to fetch from instead (since version 12).
     pub current_leader: Option<LeaderIdAndEpoch>,
 }
 
 impl FetchPartition<'_> {
-    /// An error for a partition.
+    /// Returns the fields for a partition error.
     pub const fn failed(index: PartitionIndex, error: ErrorCode) -> Self {
         Self {
             index,
@@ -79,20 +75,17 @@ impl FetchPartition<'_> {
     }
 }
 
-/// Where clients find the leader that partitions name (since version 16; KIP-951).
+/// The address of a leader named in `current_leader` (since version 16; KIP-951).
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderEndpoint<'a> {
-    /// Its node id.
     pub id: BrokerId,
-    /// Its host.
     pub host: &'a str,
-    /// Its port.
     pub port: i32,
-    /// Its rack.
     pub rack: Option<&'a str>,
 }
 
-/// Writes a Fetch response: for each topic [`FetchResponse::topic`], then its partitions.
+/// Writes a Fetch response. For each topic, call [`FetchResponse::topic`] and then add its
+/// partitions.
 #[derive(Debug)]
 pub struct FetchResponse {
     writer: Writer,
@@ -102,7 +95,7 @@ pub struct FetchResponse {
 }
 
 impl FetchResponse {
-    /// Begins a response with so many topics; `partitions` of all topics only sizes the buffer.
+    /// Starts a response with `topics` topics. The total `partitions` only sizes the buffer.
     pub fn new(version: i16, head: FetchHead, topics: usize, partitions: usize) -> Self {
         const HEAD_AND_TAIL_BYTES: usize = 24;
         const TOPIC_BYTES: usize = 64;
@@ -118,7 +111,7 @@ impl FetchResponse {
         Self { writer, response: Response::default(), version, progress: Progress::new(topics) }
     }
 
-    /// Begins a topic with so many partitions.
+    /// Starts a topic with `partitions` partitions.
     pub fn topic(&mut self, topic: TopicKey<'_>, partitions: usize) {
         topic.write(&mut self.writer);
         self.writer.len(Some(partitions));
@@ -127,7 +120,8 @@ impl FetchResponse {
         }
     }
 
-    /// The next partition of the topic. `records` may be empty; on the wire they are never null, which clients refuse.
+    /// Adds the next partition. `records` may be empty but is never encoded as null, which clients
+    /// reject.
     pub fn partition(&mut self, partition: &FetchPartition<'_>, records: Slice) {
         self.fields(partition);
         self.writer.len(Some(records.len));
@@ -141,12 +135,11 @@ impl FetchResponse {
         }
     }
 
-    /// Ends the response.
     pub fn finish(self) -> Response {
         self.finish_naming(None)
     }
 
-    /// Ends the response with the address of a leader.
+    /// Finishes the response, including the endpoint of `leader` if there is one.
     pub fn finish_naming(mut self, leader: Option<LeaderEndpoint<'_>>) -> Response {
         self.progress.finish();
         match leader {

@@ -1,9 +1,10 @@
-//! From bytes to messages and back: the generated codec behind the guard, hand-written ones on the hot paths.
+//! Decodes requests and encodes responses, with the generated codec after the guard and
+//! hand-written codecs on the hot paths.
 
 mod arrays;
 mod convert;
 pub mod fetch;
-pub mod lift;
+pub mod newer_versions;
 pub mod offsets;
 pub mod produce;
 pub mod txn_markers;
@@ -11,29 +12,32 @@ pub mod txn_offsets;
 
 pub(super) use convert::quoted;
 pub use convert::{broker, brokers, names, optional_text, topic_name};
+#[doc(hidden)]
+pub use newer_versions as lift;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, StrBytes};
 
-use self::lift::Element;
+use self::newer_versions::Element;
 use super::handler::{Disconnect, Outcome, Request, Response};
 use crate::log::Isolation;
 use crate::types::wire::{Malformed, Writer};
 use crate::types::{BrokerId, LeaderEpoch, TopicId, Uuid};
 
-/// Decodes the body of `request` with the generated decoder. The connection has checked the body with the guard before the
-/// handler was called. Strings and bytes of the message are slices that keep the whole frame alive: copy what is kept.
+/// Decodes the body of `request` with the generated decoder. The guard has already validated it.
+/// The message's strings and bytes are slices that keep the whole frame alive, so copy whatever is
+/// retained.
 pub fn decode<M: Decodable>(request: &Request) -> Result<M, Disconnect> {
     decode_body(request.body.clone(), request.version)
 }
 
-/// As [`decode`], for a body that is at hand.
+/// Like [`decode`], for a bare body.
 pub fn decode_body<M: Decodable>(mut body: Bytes, version: i16) -> Result<M, Disconnect> {
     M::decode(&mut body, version).map_err(|error| Disconnect(format!("malformed body: {error:#}")))
 }
 
-/// Encodes `message` into one buffer of exactly its size. An error means that the handler set a field that `version` does not
-/// have: a fault of ours, answered by closing the connection.
+/// Encodes `message` into a buffer of exactly its size. An error means that the handler set a field
+/// that `version` lacks, which is a bug and closes the connection.
 pub fn encode<M: Encodable>(message: &M, version: i16) -> Result<Response, Disconnect> {
     let unencodable = |error| unencodable::<M>(version, &error);
     let mut buffer = BytesMut::with_capacity(message.compute_size(version).map_err(unencodable)?);
@@ -41,8 +45,9 @@ pub fn encode<M: Encodable>(message: &M, version: i16) -> Result<Response, Disco
     Ok(Response::from(buffer))
 }
 
-/// Encodes a response of a throttle time of zero and one list, element by element, so that memory holds the answer once and in
-/// its encoded form. `element` makes the next one and is told how many bytes there are so far.
+/// Encodes a response that consists of a zero throttle time and one list. Elements are encoded one
+/// at a time, so the response is in memory only in encoded form. `element` receives the index and
+/// the bytes encoded so far.
 pub fn encode_list<E: Element>(
     version: i16,
     flexible_from: i16,
@@ -64,20 +69,19 @@ pub fn encode_list<E: Element>(
     Ok(Response::from(buffer))
 }
 
-/// Where the list of a message ends in its encoded form.
+/// The position of a list within an encoded message.
 #[derive(Clone, Copy, Debug)]
 pub struct LongList {
-    /// Version of the API.
     pub version: i16,
     /// First version with compact lengths and tags.
     pub flexible_from: i16,
-    /// Bytes behind the list, tags included.
+    /// The number of bytes after the list, including tagged fields.
     pub behind: usize,
 }
 
-/// Encodes a message whose list is long: `around` has everything but the list, of which one element at a time is made and
-/// encoded. The buffer begins with room for `capacity` bytes. What is around the list has no fields that are newer than the
-/// generated codec.
+/// Encodes a message with a long list, one element at a time. `around` is the message with an empty
+/// list, and must have no fields newer than the generated codec. `capacity` is the initial buffer
+/// size.
 pub fn encode_around<M: Encodable + Message, E: Element>(
     around: &M,
     list: LongList,
@@ -87,9 +91,9 @@ pub fn encode_around<M: Encodable + Message, E: Element>(
     let LongList { version, flexible_from, behind } = list;
     let flexible = version >= flexible_from;
     let mut frame = BytesMut::new();
-    around.put(&mut frame, lift::generated::<M>(version))?;
+    around.put(&mut frame, newer_versions::generated::<M>(version))?;
     let end = frame.split_off(frame.len() - behind);
-    // The length of the empty list.
+    // Remove the length of the empty list.
     frame.truncate(frame.len() - if flexible { 1 } else { 4 });
     let mut writer = Writer::new(capacity.max(frame.len()), flexible);
     writer.raw(&frame);
@@ -102,27 +106,27 @@ pub fn encode_around<M: Encodable + Message, E: Element>(
     Ok(Response::from(buffer))
 }
 
-/// [`encode`] as the outcome of a handler whose answer is ready.
+/// Encodes `message` as a handler's immediate outcome.
 pub fn reply<M: Encodable>(message: &M, version: i16) -> Outcome {
     encode(message, version).into()
 }
 
-/// A protocol string with a copy of `text`.
+/// Copies `text` into a protocol string.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// An id as the generated messages have it.
+/// Converts an id to the type used by the generated messages.
 pub fn id_to_wire(id: Uuid) -> uuid::Uuid {
     uuid::Uuid::from_bytes(id.to_bytes())
 }
 
-/// An id of a generated message.
+/// Converts an id from the type used by the generated messages.
 pub fn id_from_wire(id: uuid::Uuid) -> Uuid {
     Uuid::from_bytes(id.into_bytes())
 }
 
-/// An isolation level of a request; `None` for one that there is not.
+/// Parses an isolation level. Returns `None` if it is unknown.
 pub fn isolation(level: i8) -> Option<Isolation> {
     match level {
         0 => Some(Isolation::ReadUncommitted),
@@ -131,12 +135,10 @@ pub fn isolation(level: i8) -> Option<Isolation> {
     }
 }
 
-/// How a request names a topic: by name, or since its latest versions by id.
+/// A topic in a request: by name, or by id in the latest versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey<'a> {
-    /// By name.
     Name(&'a str),
-    /// By id.
     Id(TopicId),
 }
 
@@ -149,12 +151,10 @@ impl TopicKey<'_> {
     }
 }
 
-/// The leader of a partition, as NOT_LEADER_OR_FOLLOWER names it (KIP-951).
+/// The current leader of a partition, returned with NOT_LEADER_OR_FOLLOWER (KIP-951).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderIdAndEpoch {
-    /// Its node id.
     pub id: BrokerId,
-    /// Its epoch.
     pub epoch: LeaderEpoch,
 }
 
@@ -168,8 +168,9 @@ impl LeaderIdAndEpoch {
     }
 }
 
-/// How far a response with topics and partitions is written: tells where a struct ends, and holds the caller to the counts
-/// that it announced, without which the client could not read on.
+/// Tracks the topics and partitions written to a response. It reports where a struct ends, and
+/// asserts that the announced counts are met, since the client could not parse the response
+/// otherwise.
 #[derive(Debug)]
 struct Progress {
     topics_left: usize,
@@ -181,15 +182,18 @@ impl Progress {
         Self { topics_left: topics, partitions_left: 0 }
     }
 
-    /// Begins a topic; true if it ends at once.
+    /// Starts a topic. Returns true if it has no partitions.
     fn topic(&mut self, partitions: usize) -> bool {
-        assert!(self.topics_left > 0 && self.partitions_left == 0, "a topic out of turn");
+        assert!(
+            self.topics_left > 0 && self.partitions_left == 0,
+            "more topics than announced, or the previous topic is incomplete"
+        );
         self.topics_left -= 1;
         self.partitions_left = partitions;
         partitions == 0
     }
 
-    /// Counts a partition; true if its topic ends with it.
+    /// Counts a partition. Returns true if it is the last of its topic.
     fn partition(&mut self) -> bool {
         assert!(self.partitions_left > 0, "more partitions than announced");
         self.partitions_left -= 1;
@@ -197,7 +201,10 @@ impl Progress {
     }
 
     fn finish(&self) {
-        assert!(self.topics_left == 0 && self.partitions_left == 0, "fewer than announced");
+        assert!(
+            self.topics_left == 0 && self.partitions_left == 0,
+            "fewer topics or partitions than announced"
+        );
     }
 }
 

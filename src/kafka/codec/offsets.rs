@@ -1,5 +1,5 @@
-//! OffsetCommit (8) and OffsetFetch (9): the generated decoder up to version 9, a reader of our own for version 10, which
-//! names topics by id and which the generated one does not know.
+//! OffsetCommit (8) and OffsetFetch (9). Versions up to 9 use the generated decoder. Version 10
+//! identifies topics by id and has a hand-written decoder.
 
 use bytes::Bytes;
 use kafka_protocol::messages::offset_commit_request::{

@@ -1,7 +1,8 @@
-//! Produce (0) without copies: a reader for requests of versions 3-13 and a writer for their responses.
+//! Produce (0): a zero-copy parser for request versions 3-13, and a writer for their responses.
 //!
-//! [`ProduceRequest::parse`] walks the whole body once, so a request with a broken tail has no effect at all; what it hands
-//! out afterwards are slices of the frame. It allocates nothing and trusts no count.
+//! [`ProduceRequest::parse`] validates the whole body first, so a request with a malformed tail has
+//! no effect. The accessors then return slices of the frame. Parsing allocates nothing and trusts
+//! no count.
 
 use bytes::Bytes;
 
@@ -16,29 +17,26 @@ const FLEXIBLE_FROM: i16 = 9;
 /// First version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
 
-/// A Produce request, known to be well formed.
+/// A well-formed Produce request.
 #[derive(Debug)]
 pub struct ProduceRequest {
     body: Bytes,
     version: i16,
     transactional_id_at: usize,
     topics_at: usize,
-    /// −1 all, 0 none, 1 leader; other values are the caller's to refuse.
+    /// −1 (all), 0 (none) or 1 (leader). The caller must reject other values.
     pub acks: i16,
-    /// How long the producer waits.
     pub timeout_ms: i32,
-    /// Number of topics that something is written to.
+    /// The number of topics with at least one partition.
     pub topics: usize,
-    /// Number of partitions, all topics.
+    /// The total number of partitions.
     pub partitions: usize,
 }
 
 /// One topic of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicData<'a> {
-    /// Which.
     pub topic: TopicKey<'a>,
-    /// Number of partitions.
     pub partitions: usize,
     reader: Reader<'a>,
 }
@@ -46,20 +44,19 @@ pub struct TopicData<'a> {
 /// One partition of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionData<'a> {
-    /// Which.
     pub index: PartitionIndex,
-    /// Its batches, `None` for null.
+    /// The record batches; `None` for null.
     pub records: Option<&'a [u8]>,
 }
 
 impl ProduceRequest {
-    /// Reads the body of `request`.
+    /// Parses the body of `request`.
     pub fn parse(request: &Request) -> Result<Self, Disconnect> {
         Self::parse_body(request.body.clone(), request.version)
             .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))
     }
 
-    /// As [`ProduceRequest::parse`], for a body that is at hand.
+    /// Like [`ProduceRequest::parse`], for a bare body.
     pub fn parse_body(body: Bytes, version: i16) -> Result<Self, Malformed> {
         let mut reader = Reader::new(&body, version >= FLEXIBLE_FROM);
         let transactional_id_at = reader.position();
@@ -92,8 +89,8 @@ impl ProduceRequest {
         self.reader(self.transactional_id_at).nullable_text().ok().flatten()
     }
 
-    /// The topics in wire order, but for those without partitions: Kafka's answer does not name them. No read in here fails:
-    /// `parse` has done the same ones.
+    /// Iterates over the topics in wire order, skipping those without partitions, which Kafka omits
+    /// from the response. The reads cannot fail, because `parse` has already made them.
     pub fn topics(&self) -> impl Iterator<Item = TopicData<'_>> {
         let mut reader = self.reader(self.topics_at);
         let count = topic_count(&mut reader).unwrap_or(0);
@@ -105,7 +102,7 @@ impl ProduceRequest {
         topics.filter(|topic| topic.partitions > 0)
     }
 
-    /// The shared form of a slice that this request handed out; it keeps the whole frame alive.
+    /// Converts a slice returned by this request into `Bytes`, which keep the whole frame alive.
     pub fn share(&self, records: &[u8]) -> Bytes {
         self.body.slice_ref(records)
     }
@@ -124,19 +121,19 @@ impl<'a> TopicData<'a> {
 }
 
 fn topic_count(reader: &mut Reader<'_>) -> Result<usize, Malformed> {
-    // A name or id, an array and tags.
+    // The minimum size of a topic: a name or id, an array and tagged fields.
     let least = if reader.is_flexible() { 3 } else { 6 };
     reader.elements_not_null(least)
 }
 
-/// A topic up to its first partition.
+/// Reads a topic up to its first partition.
 fn topic<'a>(reader: &mut Reader<'a>, version: i16) -> Result<TopicData<'a>, Malformed> {
     let topic = if version >= TOPIC_IDS_FROM {
         TopicKey::Id(reader.uuid()?)
     } else {
         TopicKey::Name(reader.text()?)
     };
-    // An index, a length and tags.
+    // The minimum size of a partition: an index, a length and tagged fields.
     let partitions = reader.elements_not_null(if reader.is_flexible() { 6 } else { 8 })?;
     Ok(TopicData { topic, partitions, reader: *reader })
 }
@@ -153,7 +150,8 @@ fn skip_partitions(reader: &mut Reader<'_>, count: usize) -> Result<(), Malforme
     reader.skip_tags()
 }
 
-/// Writes a Produce response: for each topic [`ProduceResponse::topic`], then its partitions, in the order of the request.
+/// Writes a Produce response. For each topic in request order, call [`ProduceResponse::topic`] and
+/// then add its partitions.
 #[derive(Debug)]
 pub struct ProduceResponse {
     writer: Writer,
@@ -161,29 +159,27 @@ pub struct ProduceResponse {
     progress: Progress,
 }
 
-/// What is answered for one partition. [`PartitionAnswer::failed`] has Kafka's values for an error.
+/// The response for one partition. [`PartitionResponse::failed`] has Kafka's values for an error.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionAnswer<'a> {
-    /// Which.
     pub index: PartitionIndex,
-    /// Success or why not.
     pub error: ErrorCode,
     /// Offset of the first record, −1 on error.
     pub base_offset: Offset,
-    /// When the broker appended it where the topic says LogAppendTime, else −1.
+    /// The append time if the topic uses LogAppendTime, otherwise −1.
     pub log_append_time: Timestamp,
-    /// First offset of the log, −1 on error.
+    /// The log start offset; −1 on error.
     pub log_start: Offset,
-    /// Records at fault: position in the batch and why (since version 8).
+    /// The batch index and error message of each invalid record (since version 8).
     pub record_errors: &'a [(i32, Option<&'a str>)],
-    /// Text for people (since version 8).
+    /// Since version 8.
     pub error_message: Option<&'a str>,
-    /// Whom to ask instead (since version 10, with NOT_LEADER_OR_FOLLOWER).
+    /// The leader to produce to instead (since version 10, with NOT_LEADER_OR_FOLLOWER).
     pub current_leader: Option<LeaderIdAndEpoch>,
 }
 
 impl PartitionAnswer<'_> {
-    /// An error for a partition without further detail.
+    /// Returns the response for a partition error without details.
     pub const fn failed(index: PartitionIndex, error: ErrorCode) -> Self {
         Self {
             index,
@@ -199,12 +195,12 @@ impl PartitionAnswer<'_> {
 }
 
 impl ProduceResponse {
-    /// Begins the response to `request`.
+    /// Starts the response to `request`.
     pub fn answering(request: &ProduceRequest) -> Self {
         Self::new(request.version, request.topics, request.partitions)
     }
 
-    /// Begins a response with so many topics; `partitions` of all topics only sizes the buffer.
+    /// Starts a response with `topics` topics. The total `partitions` only sizes the buffer.
     pub fn new(version: i16, topics: usize, partitions: usize) -> Self {
         const HEAD_AND_TAIL_BYTES: usize = 16;
         const TOPIC_BYTES: usize = 64;
@@ -215,7 +211,7 @@ impl ProduceResponse {
         Self { writer, version, progress: Progress::new(topics) }
     }
 
-    /// Begins a topic with so many partitions.
+    /// Starts a topic with `partitions` partitions.
     pub fn topic(&mut self, topic: TopicKey<'_>, partitions: usize) {
         topic.write(&mut self.writer);
         self.writer.len(Some(partitions));
@@ -224,7 +220,7 @@ impl ProduceResponse {
         }
     }
 
-    /// The next partition of the topic.
+    /// Adds the next partition of the topic.
     pub fn partition(&mut self, answer: &PartitionAnswer<'_>) {
         let writer = &mut self.writer;
         writer.int32(answer.index.get());
@@ -255,7 +251,6 @@ impl ProduceResponse {
         }
     }
 
-    /// Ends the response.
     pub fn finish(mut self, throttle_ms: i32) -> Response {
         self.progress.finish();
         self.writer.int32(throttle_ms);

@@ -1,29 +1,29 @@
-//! WriteTxnMarkers (27): version 2 tells the version of each transaction (KIP-890), for which the generated message has no field.
+//! WriteTxnMarkers (27). Version 2 adds the transaction version (KIP-890), which the generated
+//! message lacks.
 
 use bytes::Bytes;
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 
-use super::lift;
+use super::newer_versions;
 use crate::kafka::guard;
 use crate::kafka::handler::Disconnect;
 
-/// First version that tells the version of the transaction.
+/// The first version with the transaction version.
 pub const TRANSACTION_VERSION_FROM: i16 = 2;
 
 /// Markers for one producer.
 #[derive(Debug)]
 pub struct WritableMarker {
-    /// What all versions say.
+    /// The fields common to all versions.
     pub marker: WritableTxnMarker,
-    /// Version of the transaction; 0 where it is not told.
+    /// 0 in older request versions.
     pub transaction_version: u8,
 }
 
-/// Reads a request.
 pub fn request(body: Bytes, version: i16) -> Result<Vec<WritableMarker>, Disconnect> {
     let (request, mut new_fields) =
-        lift::body::<WriteTxnMarkersRequest>(body, version, guard::WRITE_TXN_MARKERS)?;
+        newer_versions::body::<WriteTxnMarkersRequest>(body, version, guard::WRITE_TXN_MARKERS)?;
     let with_version = |marker| {
         let transaction_version = new_fields.next(|reader| reader.byte())?.unwrap_or(0);
         Ok(WritableMarker { marker, transaction_version })

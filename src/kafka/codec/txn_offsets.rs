@@ -1,5 +1,5 @@
-//! TxnOffsetCommit (28): the generated codec up to version 5, one of our own for version 6, which names topics by id and which the
-//! generated one does not know.
+//! TxnOffsetCommit (28). Versions up to 5 use the generated codec. Version 6 identifies topics by
+//! id and has a hand-written codec.
 
 use bytes::Bytes;
 use kafka_protocol::messages::txn_offset_commit_request::{
@@ -24,31 +24,29 @@ pub const TOPIC_IDS_FROM: i16 = 6;
 /// A request of any version.
 #[derive(Debug)]
 pub struct TxnOffsetCommit {
-    /// What all versions say. Topics that are named by id have an empty name.
+    /// The fields common to all versions. Topics identified by id have an empty name.
     pub request: TxnOffsetCommitRequest,
-    /// Ids of the topics, where they are named by id; empty where they are not.
+    /// The topic ids; empty in versions that use names.
     pub topic_ids: Vec<TopicId>,
 }
 
-/// What became of it.
+/// The contents of a response.
 #[derive(Debug)]
 pub struct Committed {
-    /// In the order of the answer.
     pub topics: Vec<CommittedTopic>,
 }
 
-/// What became of the partitions of a topic.
+/// The results for the partitions of one topic.
 #[derive(Debug)]
 pub struct CommittedTopic {
-    /// Its name; not told where topics are named by id.
+    /// Encoded up to version 5.
     pub name: TopicName,
-    /// Its id; not told where topics are named by name.
+    /// Encoded since version 6.
     pub id: uuid::Uuid,
     /// Index and error code of each partition.
     pub partitions: Vec<(i32, i16)>,
 }
 
-/// Reads a request.
 pub fn request(body: Bytes, version: i16) -> Result<TxnOffsetCommit, Disconnect> {
     if version < TOPIC_IDS_FROM {
         return Ok(TxnOffsetCommit { request: decode_body(body, version)?, topic_ids: Vec::new() });
@@ -56,7 +54,6 @@ pub fn request(body: Bytes, version: i16) -> Result<TxnOffsetCommit, Disconnect>
     by_id(&mut Reader::new(&body, true)).map_err(malformed)
 }
 
-/// Writes an answer.
 pub fn encode(committed: &Committed, version: i16) -> Result<Response, Disconnect> {
     if version < TOPIC_IDS_FROM {
         return super::encode(&by_name(committed), version);

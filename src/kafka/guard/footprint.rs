@@ -1,31 +1,31 @@
-//! What a request takes in memory once it is decoded.
+//! Estimates the memory that a decoded request needs.
 
-/// Bytes of memory for each part of a request.
+/// The estimated bytes for each part of a request.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kafka) struct Weights {
-    /// A struct or a string in an array, or a tag.
+    /// Per struct or string in an array, and per tagged field.
     pub(in crate::kafka) element: usize,
-    /// A number in an array.
+    /// Per number in an array.
     pub(in crate::kafka) number: usize,
-    /// A byte of a string.
+    /// Per byte of a string.
     pub(in crate::kafka) text_byte: usize,
 }
 
-/// What the guard found in a body.
+/// The guard's measurements of a body.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kafka) struct Footprint {
     /// The sum of the weights of its parts.
     pub(in crate::kafka) bytes: usize,
-    /// Array elements and tags.
+    /// The number of array elements and tagged fields.
     pub(in crate::kafka) elements: usize,
-    /// Bytes of its longest string.
+    /// The length of the longest string.
     pub(in crate::kafka) longest_text: usize,
     /// False if one of its strings is not valid UTF-8.
     pub(in crate::kafka) is_utf8: bool,
 }
 
 impl Weights {
-    /// Every element weighs one, strings nothing.
+    /// Counts elements and ignores strings.
     pub(super) const COUNT: Self = Self { element: 1, number: 1, text_byte: 0 };
 }
 

@@ -1,14 +1,16 @@
-//! The check in front of the generated decoder.
+//! Validates request bodies before they reach the generated decoder.
 //!
-//! The decoder reserves memory for as many elements as a count on the wire claims, so five bytes
-//! from anybody could end the process. The guard walks a request body along its [`Field`]s, refuses
-//! counts that the remaining bytes cannot hold, and measures what decoding it will take. Values and
-//! what may be null are the decoder's business. It allocates nothing and is linear in the number of
+//! The decoder preallocates as many elements as a count on the wire claims, so five bytes from any
+//! client could abort the process. The guard walks a body along its [`Field`]s, rejects counts that
+//! cannot fit in the remaining bytes, and estimates the memory that decoding will need. Values and
+//! nullability are left to the decoder. The check allocates nothing and is linear in the number of
 //! elements.
 //!
-//! The same walk takes fields out of a body that the generated decoder is too old for ([`lower`], used by `codec::lift`).
+//! The same walk strips the fields that the generated decoder is too old for ([`strip_new_fields`],
+//! used by `codec::newer_versions`).
 
 mod footprint;
+#[rustfmt::skip] // One field per line, with its name.
 mod requests;
 mod schema;
 mod walk;

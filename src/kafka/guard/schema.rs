@@ -1,36 +1,37 @@
-//! The notation for request bodies: Kafka's message definitions reduced to what decides about lengths.
+//! The notation for request layouts: Kafka's message definitions, reduced to what determines
+//! lengths.
 
 /// The layout of one value.
 #[derive(Debug)]
 pub enum Kind {
-    /// So many bytes, whatever they mean.
+    /// A value of this many bytes.
     Fixed(usize),
     /// A string, nullable or not: 16-bit length, or a varint in flexible versions.
     Text,
     /// Bytes or records, nullable or not: 32-bit length, or a varint in flexible versions.
     Blob,
-    /// An array of structs: 32-bit count, or a varint in flexible versions, where each struct ends with its tags.
+    /// An array of structs: 32-bit count, or a varint in flexible versions, where each struct ends
+    /// with its tags.
     Structs(&'static [Field]),
     /// An array of plain values.
     List(&'static Kind),
-    /// One struct that may be null: a byte that is negative for null.
+    /// A nullable struct, preceded by a byte that is negative for null.
     Optional(&'static [Field]),
 }
 
-/// A field of a struct, with the versions that carry it. Fields that exist as tags only are not listed: tags are skipped by
-/// their size, and none of a request served here holds an array.
+/// A field of a struct, and the versions that have it. Tagged fields are not listed: they are
+/// skipped by size, and none in a supported request contains an array.
 #[derive(Debug)]
 pub struct Field {
-    /// First version.
+    /// The first version, inclusive.
     pub from: i16,
-    /// Last version.
+    /// The last version, inclusive.
     pub to: i16,
-    /// Its layout.
     pub kind: Kind,
 }
 
 impl Field {
-    /// True if `version` carries it.
+    /// True if `version` has this field.
     pub const fn is_in(&self, version: i16) -> bool {
         self.from <= version && version <= self.to
     }

@@ -1,4 +1,4 @@
-//! The walk along a request body.
+//! Walks a request body along its layout.
 
 use std::ops::Range;
 
@@ -8,12 +8,12 @@ use super::footprint::{Footprint, Weights};
 use super::schema::{Field, Kind};
 use crate::types::wire::{Malformed, Reader, TEXT_BYTES_MAX, Writer};
 
-/// Most array elements and tags that [`check`] lets through. The broker itself limits a request by
-/// the memory that it takes, which comes to about as many elements at the default budget.
+/// The maximum number of array elements and tagged fields that [`check`] accepts. The broker limits
+/// requests by memory instead, which allows about as many at the default budget.
 pub const ELEMENTS_MAX: usize = 262_144;
 
-/// Checks the lengths and counts of `body`, a request of `version` with the layout `fields`; `flexible` versions have compact
-/// lengths and tags. Bytes behind the last field are not looked at, as in Kafka. Returns the number of array elements.
+/// Validates the lengths and counts in `body`, a request of `version` with the layout `fields`, and
+/// returns the number of array elements. As in Kafka, bytes after the last field are ignored.
 pub fn check(
     fields: &[Field],
     version: i16,
@@ -24,8 +24,8 @@ pub fn check(
     Ok(footprint.elements)
 }
 
-/// As [`check`], and weighs the body. Ends with [`Malformed::TooManyElements`] as soon as it weighs
-/// more than `bytes_max`.
+/// Like [`check`], but also measures the body. Fails with [`Malformed::TooManyElements`] as soon as
+/// the estimate exceeds `bytes_max`.
 pub(in crate::kafka) fn measure(
     fields: &[Field],
     version: i16,
@@ -39,7 +39,7 @@ pub(in crate::kafka) fn measure(
     Ok(walk.footprint)
 }
 
-/// A copy of `body` in which what is not UTF-8 in a string is replaced by U+FFFD.
+/// Returns a copy of `body` with invalid UTF-8 in strings replaced by U+FFFD.
 pub(in crate::kafka) fn with_valid_text(
     fields: &[Field],
     version: i16,
@@ -54,17 +54,17 @@ pub(in crate::kafka) fn with_valid_text(
     Ok(copy.into_inner().freeze())
 }
 
-/// A request body as an older version has it, and what that version lacks.
+/// A request body converted to an older version, and the fields that were removed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Lowered {
-    /// The fields of the older version, every struct with its tags.
+    /// The body in the older version, including tagged fields.
     pub body: BytesMut,
-    /// Encoded values of the fields that it lacks, in wire order.
+    /// The encoded values of the removed fields, in wire order.
     pub cut: Vec<Bytes>,
 }
 
-/// Makes of `body`, a request of the flexible `version`, one of the older flexible version `to`: takes out the fields that came
-/// since. A field that `to` has and `version` has no more cannot be made up.
+/// Converts `body` from the flexible `version` to the older flexible version `to` by removing the
+/// fields added since. This does not work if `version` has dropped a field that `to` has.
 pub fn lower(fields: &[Field], version: i16, to: i16, body: &Bytes) -> Result<Lowered, Malformed> {
     let lowering = Lowering { to, whole: body, kept_from: 0, lowered: Lowered::default() };
     let mut walk = Walk { lowering: Some(lowering), ..Walk::new(body, version, true) };
@@ -84,24 +84,24 @@ struct Walk<'a> {
     repair: Option<Repair>,
 }
 
-/// A copy of a body with valid strings, in the making.
+/// The state of copying a body with repaired strings.
 struct Repair {
     copy: Writer,
-    /// The body is in `copy` up to here.
+    /// The body has been copied up to this position.
     copied_to: usize,
 }
 
-/// A lowered body in the making.
+/// The state of stripping new fields from a body.
 struct Lowering<'a> {
     to: i16,
     whole: &'a Bytes,
-    /// Where in `whole` those bytes begin that stay and are not yet in `lowered`.
+    /// The start of the retained bytes that have not been copied yet.
     kept_from: usize,
     lowered: Lowered,
 }
 
 impl Lowering<'_> {
-    /// Looks at a field that lies at `range`.
+    /// Removes the field at `range` if the older version lacks it.
     fn passed(&mut self, field: &Field, range: Range<usize>) {
         if !field.is_in(self.to) {
             self.lowered.body.extend_from_slice(&self.whole[self.kept_from..range.start]);
@@ -189,13 +189,13 @@ impl<'a> Walk<'a> {
             repair.copied_to = self.reader.position();
         }
         if std::mem::take(&mut self.footprint.is_utf8) && self.weights.text_byte > 0 {
-            // The copy of the body, whose buffer may have to grow once.
+            // Account for the repaired copy of the body, whose buffer may double once.
             self.weigh(self.body.len(), 2)?;
         }
         self.weigh(len * REPLACEMENT_GROWTH, self.weights.text_byte)
     }
 
-    /// The count of an array with elements of at least `least` bytes.
+    /// Reads the count of an array whose elements take at least `least` bytes each.
     fn elements(&mut self, least: usize, weight: usize) -> Result<usize, Malformed> {
         let count = self.reader.elements(least)?;
         self.footprint.elements += count;
@@ -224,7 +224,7 @@ impl<'a> Walk<'a> {
         self.reader.take(len).map(|_| ())
     }
 
-    /// Fewest bytes that a value of this kind takes.
+    /// Returns the minimum encoded size of a value.
     fn least(&self, kind: &Kind) -> usize {
         match kind {
             Kind::Fixed(len) => *len,

@@ -1,9 +1,9 @@
-//! How fast connections are accepted: `max.connection.creation.rate`, of the broker and of a listener (KIP-612, Kafka's
-//! `ConnectionQuotas`).
+//! Limits the connection creation rate of the broker and of each listener
+//! (`max.connection.creation.rate`; KIP-612, Kafka's `ConnectionQuotas`).
 //!
-//! Kafka measures the rate over ten seconds and holds a connection that exceeds it back after it was accepted, so that later
-//! ones stay in the backlog. Here each connection pays its part of a second; whoever is more than ten seconds behind waits.
-//! The long-term rate and the burst after a quiet time are the same.
+//! Kafka measures the rate over ten seconds and delays a connection that exceeds it after accepting
+//! it, so that later ones stay in the backlog. This uses the generic cell rate algorithm with a
+//! ten-second burst, which gives the same long-term rate and the same burst after an idle period.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use crate::broker::SettingsInForce;
 use crate::config::UNLIMITED_CREATION_RATE;
 use crate::env::Clock;
 
-/// What may come at once after a quiet time (Kafka's ten samples of one second, `quota.window.num`).
+/// The burst allowed after an idle period (Kafka's ten one-second samples, `quota.window.num`).
 const BURST: Duration = Duration::from_secs(10);
 
-/// Rates of the broker and of its listeners.
+/// The rate limiters of the broker and its listeners.
 #[derive(Debug)]
 pub struct CreationRate {
     settings: Arc<SettingsInForce>,
@@ -31,12 +31,11 @@ struct Arrivals {
     of_listeners: Vec<Paid>,
 }
 
-/// Until when the connections so far have paid.
+/// Holds the theoretical arrival time of the next connection.
 #[derive(Clone, Copy, Debug, Default)]
 struct Paid(Duration);
 
 impl CreationRate {
-    /// Nothing has come yet.
     pub fn new(settings: Arc<SettingsInForce>, clock: Arc<dyn Clock>) -> Self {
         let listeners = settings.get().listeners.len();
         let of_listeners = vec![Paid::default(); listeners];
@@ -44,7 +43,7 @@ impl CreationRate {
         Self { settings, clock, arrivals }
     }
 
-    /// A connection has come in on a listener: how long it has to wait.
+    /// Records a new connection on `listener` and returns how long it must be delayed.
     pub fn arrive(&self, listener: usize) -> Duration {
         let settings = self.settings.get();
         let of_broker = settings.max_connection_creation_rate;
@@ -62,11 +61,11 @@ impl CreationRate {
 impl Paid {
     fn pay(&mut self, now: Duration, per_second: u32) -> Duration {
         if per_second == UNLIMITED_CREATION_RATE {
-            // What was paid at another rate is forgotten.
+            // Forget what was recorded under an earlier rate.
             *self = Self::default();
             return Duration::ZERO;
         }
-        // A rate of zero lets one through in a second: Kafka refuses it where it can be refused.
+        // A rate of zero allows one connection per second. Kafka rejects zero as a dynamic value.
         let price = Duration::from_secs(1) / per_second.max(1);
         self.0 = self.0.max(now).saturating_add(price);
         self.0.saturating_sub(now).saturating_sub(BURST)
@@ -106,7 +105,7 @@ mod tests {
         assert_eq!(rate.arrive(0), Duration::from_millis(200));
         clock.advance_ms(60_000);
         for _ in 0..50 {
-            assert_eq!(rate.arrive(0), Duration::ZERO, "a quiet time gives the burst back, once");
+            assert_eq!(rate.arrive(0), Duration::ZERO, "an idle period restores one burst");
         }
         assert_ne!(rate.arrive(0), Duration::ZERO);
     }
@@ -119,7 +118,7 @@ mod tests {
         }
         assert_eq!(rate.arrive(0), Duration::from_secs(1));
         for _ in 0..29 {
-            assert_eq!(rate.arrive(1), Duration::ZERO, "only the broker's counts");
+            assert_eq!(rate.arrive(1), Duration::ZERO, "only the broker's rate applies");
         }
         assert_eq!(rate.arrive(1), Duration::from_millis(250));
     }

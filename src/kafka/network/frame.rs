@@ -1,17 +1,19 @@
-//! From bytes to frames.
+//! Splits a byte stream into length-prefixed frames.
 //!
 //! ```text
 //! length i32, payload
 //! ```
 //!
-//! The length is checked before anything is reserved, and the buffer grows with what has arrived, never with what was announced:
-//! a peer that announces 100 MiB and sends nothing holds [`READ_BYTES`]. Frames are slices of the buffer. When the handlers
-//! have let go of them, the next read goes to the front of the same memory, so that a steady stream of requests allocates
-//! nothing and stays in the cache. What the buffer takes is counted against the budget per allocation, not per frame, for as long
-//! as frames use it: one that is answered late costs its memory only while something of it is kept.
+//! The length is validated before anything is allocated, and the buffer grows with the bytes
+//! received, never with the announced length: a client that announces 100 MiB and sends nothing
+//! holds [`READ_BYTES`]. Frames are slices of the buffer. Once the handlers have dropped them, the
+//! next read reuses the same memory, so a steady stream of requests allocates nothing and stays in
+//! the CPU cache. The budget is charged per allocation, not per frame, for as long as any frame
+//! refers to it. A request with a delayed response therefore costs memory only while its handler
+//! keeps a slice of it.
 //!
-//! A frame that needs more than one step gets all it will need out of the budget before the first one (it is counted, not
-//! allocated): frames that each hold a part and wait for the rest would wait for each other.
+//! A frame that needs several growth steps acquires its whole permit before the first one, without
+//! allocating. Otherwise frames that each hold part of the budget could deadlock.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,84 +24,75 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::env::{ByteBudget, BytePermit};
 
-/// Bytes of a connection's first read buffer.
+/// The initial size of a connection's read buffer.
 pub const READ_BYTES: usize = 16 * 1024;
 
-/// Bytes that a read into a large frame may take beyond its end. Above zero, so that a read that gets all there is returns
-/// less than it asked for and the socket need not be asked again; small, since they move when the buffer is reused.
+/// How far a read may extend past the end of a large frame. It is above zero so that draining the
+/// socket gives a short read, which saves a system call. It is small because these bytes are moved
+/// when the buffer is reused.
 const READ_AHEAD_BYTES: usize = 1024;
 
-/// A connection that has sent frames of this size gets a buffer of it at once.
+/// A connection that has already sent frames up to this size gets a buffer of that size in one
+/// step.
 const KEPT_BYTES: usize = 1024 * 1024;
 
 const LENGTH_BYTES: usize = 4;
 
-/// Why no frame can be read from a connection any more.
+/// An invalid frame, which closes the connection.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The length is negative or above `socket.request.max.bytes`.
     #[error(
-        "a frame of {length} bytes is announced, {limit} are allowed (socket.request.max.bytes)"
+        "a request of {length} bytes is outside the limit of {limit} (socket.request.max.bytes)"
     )]
-    Length {
-        /// As announced.
-        length: i32,
-        /// The most.
-        limit: usize,
-    },
-    /// The frame can never get the memory that it needs.
+    Length { length: i32, limit: usize },
+    /// The frame could never fit in the memory budget.
     #[error(
-        "a frame of {length} bytes is announced, the byte budget allows {limit} (highwater.memory.bytes)"
+        "a request of {length} bytes exceeds the {limit} that the memory budget allows (highwater.memory.bytes)"
     )]
-    Budget {
-        /// As announced.
-        length: i32,
-        /// The most.
-        limit: usize,
-    },
-    /// The peer speaks TLS.
+    Budget { length: i32, limit: usize },
     #[error(
-        "the peer speaks TLS, but this listener is plain text: is the client set to security.protocol=SSL?"
+        "received a TLS handshake on a plaintext listener; check whether the client has security.protocol=SSL"
     )]
     Tls,
-    /// The peer speaks HTTP.
-    #[error("the peer speaks HTTP, but this is a Kafka port")]
+    #[error("received an HTTP request on a Kafka listener")]
     Http,
 }
 
-/// Reads frames of one connection.
+/// Reads the frames of one connection.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
-    /// Of the allocation that the buffer is a part of.
+    /// The size of the allocation that `buffer` is part of.
     capacity: usize,
-    /// Covers `capacity`, or all that the frame will need that is arriving.
+    /// Covers `capacity`, or the whole need of the frame being received.
     permit: Option<BytePermit>,
-    /// Earlier allocations that frames are still using.
+    /// Earlier allocations that frames still refer to.
     lent: Vec<Lent>,
     was_filled: bool,
     limits: FrameLimits,
 }
 
-/// An allocation that the reader has left.
+/// An allocation that the reader no longer uses.
 #[derive(Debug)]
 struct Lent {
-    /// A handle to it, which tells whether there are others.
+    /// A handle whose reference count shows whether frames still use it.
     memory: Bytes,
     _permit: BytePermit,
 }
 
-/// How long a frame may be.
+/// The limits on the length of a frame.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameLimits {
     /// `socket.request.max.bytes`.
     pub frame_bytes: usize,
-    /// The whole byte budget. The last step of a growing buffer holds the old one and the new one.
+    /// The whole memory budget. A frame may take half, because the last growth step holds both
+    /// buffers.
     pub budget_bytes: usize,
 }
 
 impl FrameReader {
-    /// A reader without memory yet.
+    /// Creates a reader without a buffer.
     pub fn new(limits: FrameLimits) -> Self {
         Self {
             buffer: BytesMut::new(),
@@ -111,7 +104,7 @@ impl FrameReader {
         }
     }
 
-    /// The next frame, without its length, if it is here as a whole.
+    /// Returns the next complete frame, without its length prefix.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         match self.frame_len()? {
             Some(len) if self.buffer.len() >= LENGTH_BYTES + len => {
@@ -127,11 +120,11 @@ impl FrameReader {
         }
     }
 
-    /// Makes room for the next read. `Some` is the number of bytes to be taken out of the budget before: give a permit for them
-    /// to [`FrameReader::grow`].
+    /// Prepares the buffer for the next read. If this returns a size, the caller must acquire a
+    /// permit of that size and pass it to [`FrameReader::grow`].
     pub fn room(&mut self) -> Option<usize> {
         let target = self.target();
-        // To the front of the memory if no frame uses it any more: whatever fits there stays in the cache.
+        // Rewind to the start of the allocation if no frame uses it, to stay in the CPU cache.
         if self.buffer.is_empty() && self.buffer.try_reclaim(self.capacity.max(target)) {
             return None;
         }
@@ -140,7 +133,7 @@ impl FrameReader {
             return None;
         }
         if self.permit.as_ref().is_some_and(|permit| permit.bytes() > self.capacity) {
-            // Nothing but the frame is in the old memory.
+            // The old allocation contains only this frame.
             drop(self.move_to(target));
             return None;
         }
@@ -148,18 +141,18 @@ impl FrameReader {
         if target >= whole || target <= READ_BYTES {
             return Some(target);
         }
-        // The last step holds the old memory and the new.
+        // The last step holds both the old and the new allocation.
         Some((2 * whole).min(self.limits.budget_bytes))
     }
 
-    /// Goes on in a new allocation under `permit`.
+    /// Moves to a new allocation covered by `permit`.
     pub fn grow(&mut self, permit: BytePermit) {
         let memory = self.move_to(self.target());
         self.lend(memory);
         self.permit = Some(permit);
     }
 
-    /// The old memory.
+    /// Copies the buffered bytes to a new allocation and returns the old one.
     fn move_to(&mut self, capacity: usize) -> BytesMut {
         let mut buffer = BytesMut::with_capacity(capacity);
         buffer.extend_from_slice(&self.buffer);
@@ -167,7 +160,7 @@ impl FrameReader {
         std::mem::replace(&mut self.buffer, buffer)
     }
 
-    /// Counts memory that the reader has left until no frame uses it.
+    /// Keeps the permit of an old allocation until no frame refers to it.
     fn lend(&mut self, memory: BytesMut) {
         let memory = memory.freeze();
         if let Some(permit) = self.permit.take()
@@ -177,17 +170,17 @@ impl FrameReader {
         }
     }
 
-    /// Gives back what no frame uses any more of the memory that the reader has left.
+    /// Releases the old allocations that no frame refers to any more.
     pub fn reclaim_lent(&mut self) {
         self.lent.retain(|lent| !lent.memory.is_unique());
     }
 
-    /// True while what has arrived of a frame keeps more memory than any connection may have.
+    /// True while a partial frame holds more memory than the initial buffer.
     pub fn holds_part(&self) -> bool {
         self.capacity > READ_BYTES && !self.buffer.is_empty()
     }
 
-    /// Reads what is there into the room made before: the number of bytes, 0 at the end.
+    /// Reads into the prepared buffer. Returns the number of bytes, or 0 at the end of the stream.
     pub fn poll_read(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
@@ -200,7 +193,7 @@ impl FrameReader {
         read
     }
 
-    /// True if the last read got all it asked for, so that there is more.
+    /// True if the last read filled the buffer, so more data is probably available.
     pub fn was_filled(&self) -> bool {
         self.was_filled
     }
@@ -210,7 +203,7 @@ impl FrameReader {
         self.capacity == 0
     }
 
-    /// Gives the memory back if nothing is in it.
+    /// Releases the buffer if it is empty.
     pub fn release(&mut self) {
         if self.buffer.is_empty() {
             self.capacity = 0;
@@ -219,8 +212,8 @@ impl FrameReader {
         }
     }
 
-    /// Exchanges a large buffer that is all but empty for one of the smallest size, so that the next
-    /// large frame queues for its memory like those of other connections.
+    /// Replaces a large, nearly empty buffer with one of the initial size, so that the next large
+    /// frame queues for memory like those of other connections.
     pub(super) fn shrink(&mut self, pool: &Arc<ByteBudget>) {
         if self.capacity > READ_BYTES && self.buffer.len() <= READ_AHEAD_BYTES {
             let mut permit = pool.empty_permit();
@@ -231,7 +224,7 @@ impl FrameReader {
         }
     }
 
-    /// Length of the frame that is being read, once its length is here.
+    /// Returns the length of the current frame once its prefix has arrived.
     fn frame_len(&self) -> Result<Option<usize>, FrameError> {
         let Some(length) = self.buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
         let FrameLimits { frame_bytes, budget_bytes } = self.limits;
@@ -246,14 +239,15 @@ impl FrameReader {
         }
     }
 
-    /// What the frame takes in memory, once its length is here.
+    /// Returns the buffer size that the current frame needs, once its prefix has arrived.
     fn whole(&self) -> Option<usize> {
         let len = self.frame_len().ok().flatten()?;
         Some(LENGTH_BYTES + len + READ_AHEAD_BYTES)
     }
 
-    /// Size that the buffer should have now: what the frame takes, but no more than twice what has arrived, or what it has had
-    /// already up to [`KEPT_BYTES`], so that a stream of large frames does not grow it anew for each.
+    /// Returns the buffer size for the next read: the frame's need, capped at twice the bytes
+    /// received. The cap is at least the previous size, up to [`TRUSTED_BYTES_MAX`], so that a
+    /// stream of large frames does not regrow the buffer each time.
     fn target(&self) -> usize {
         let Some(whole) = self.whole() else { return READ_BYTES };
         let trusted = self.capacity.min(KEPT_BYTES);
@@ -271,7 +265,7 @@ impl FrameReader {
     }
 }
 
-/// Names the protocol that begins like this where it is a known one.
+/// Builds the error for an invalid length, recognizing TLS and HTTP by their first bytes.
 fn refusal(length: [u8; LENGTH_BYTES], limit: usize) -> FrameError {
     const HTTP_METHODS: [&[u8; 4]; 9] =
         [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"CONN", b"OPTI", b"TRAC", b"PRI "];
@@ -303,11 +297,11 @@ mod tests {
         }
     }
 
-    /// What one read does, without a socket; how many of `bytes` it took.
+    /// Simulates one read and returns how many of `bytes` it consumed.
     fn arrive_some(reader: &mut FrameReader, bytes: &[u8]) -> usize {
         if let Some(size) = reader.room() {
             let budget = ByteBudget::new(usize::MAX);
-            reader.grow(budget.try_take(size).expect("an endless budget"));
+            reader.grow(budget.try_take(size).expect("an unlimited budget"));
         }
         let len = reader.read_bytes_max().min(bytes.len());
         assert!(len > 0 && len <= reader.buffer.capacity() - reader.buffer.len());
@@ -342,7 +336,7 @@ mod tests {
             while at < sent.len() {
                 let len = (1 + below(40_000)).min(sent.len() - at);
                 at += arrive_some(&mut reader, &sent[at..at + len]);
-                // Held on to, so that some memory is in use while the next frames arrive.
+                // Keep the frames, so that some memory is in use while the next ones arrive.
                 while let Some(frame) = reader.next_frame().expect("well formed") {
                     received.push(frame);
                 }

@@ -8,31 +8,29 @@
 
 use crate::types::wire::{Malformed, Reader};
 
-/// The part of a request header that every version has.
+/// The fields at the start of every request header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestHead {
-    /// API key.
     pub key: i16,
-    /// Version of the API.
     pub version: i16,
-    /// What the response carries back.
     pub correlation_id: i32,
 }
 
 impl RequestHead {
-    /// Bytes on the wire.
+    /// The encoded size.
     const LEN: usize = 8;
 
-    /// No header tag is defined. The limit keeps skipping them short, on an async thread.
+    /// No header tag is defined. The limit bounds the time that an async thread spends skipping
+    /// them.
     const TAGS_MAX: usize = 1024;
 
-    /// Reads the first bytes of a frame.
+    /// Parses the start of a frame.
     pub fn parse(frame: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(frame, false);
         Ok(Self { key: reader.int16()?, version: reader.int16()?, correlation_id: reader.int32()? })
     }
 
-    /// The client id as on the wire (empty for null) and where the body begins.
+    /// Returns the raw client id (empty for null) and the position of the body.
     pub fn parse_rest(frame: &[u8], flexible: bool) -> Result<(&[u8], usize), Malformed> {
         let mut reader = Reader::at(frame, Self::LEN, false);
         let len = reader.text_len()?.unwrap_or(0);
@@ -47,10 +45,9 @@ impl RequestHead {
     }
 }
 
-/// What goes before the body of a response.
+/// A response header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHead {
-    /// From the request.
     pub correlation_id: i32,
     /// True if the header has a tag section.
     pub tagged: bool,
@@ -59,8 +56,8 @@ pub struct ResponseHead {
 impl ResponseHead {
     const LENGTH_BYTES: usize = 4;
 
-    /// Frame length and header for a body of `body_len` bytes: an array and how much of it counts. `None` if the frame would
-    /// be longer than a length can say.
+    /// Encodes the frame length and header for a body of `body_len` bytes. Returns a buffer and its
+    /// used length, or `None` if the frame length overflows an `i32`.
     pub fn encode(self, body_len: usize) -> Option<([u8; 9], usize)> {
         let header_len = Self::LENGTH_BYTES + usize::from(self.tagged);
         let frame_len = i32::try_from(body_len.checked_add(header_len)?).ok()?;
@@ -77,7 +74,8 @@ mod tests {
 
     #[test]
     fn client_id_keeps_its_classic_length_in_flexible_versions() {
-        // Metadata v12, correlation id 7, client id "ab", one unknown tag (5) of one byte, then the body.
+        // Metadata v12, correlation id 7, client id "ab", one unknown tag (5) of one byte, then the
+        // body.
         let frame = [0, 3, 0, 12, 0, 0, 0, 7, 0, 2, b'a', b'b', 1, 5, 1, 0xee, 0x77];
         let head = RequestHead::parse(&frame);
         assert_eq!(head, Ok(RequestHead { key: 3, version: 12, correlation_id: 7 }));

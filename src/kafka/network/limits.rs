@@ -1,8 +1,9 @@
-//! How many connections there may be: in all (`max.connections`) and from one address (`max.connections.per.ip`). The
-//! settings in force count at each new connection; those that are open stay when a limit is lowered, as with Kafka.
+//! Limits the number of connections, in total (`max.connections`) and per address
+//! (`max.connections.per.ip`). Each new connection is checked against the effective config. As in
+//! Kafka, lowering a limit closes no connection.
 //!
-//! Connections take at most half of the descriptors that the process may open: the other half is for files, since a log that
-//! cannot open its next segment is worse off than a client that waits.
+//! Connections may use at most half of the process's file descriptors. The rest is reserved for
+//! files, because a log that cannot open its next segment is worse than a client that waits.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -28,26 +29,22 @@ struct Open {
     per_address: HashMap<IpAddr, usize>,
 }
 
-/// Why a new connection has to wait.
+/// Why new connections must wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Full {
-    /// The setting allows no more.
-    #[error("new connections wait: {open} are open (max.connections)")]
-    Setting {
-        /// Connections.
-        open: usize,
-    },
-    /// The rest of the descriptors is for files.
+    /// `max.connections` is reached.
     #[error(
-        "new connections wait: {open} are open, half of the files that the process may open (ulimit -n)"
+        "connection limit reached with {open} open (max.connections); new connections wait in the backlog"
     )]
-    Descriptors {
-        /// Connections.
-        open: usize,
-    },
+    Setting { open: usize },
+    /// The remaining file descriptors are reserved for files.
+    #[error(
+        "connection limit reached with {open} open, half of the open file limit (ulimit -n); new connections wait in the backlog"
+    )]
+    Descriptors { open: usize },
 }
 
-/// One connection that counts until this is dropped.
+/// Counts one connection against the limits until it is dropped.
 #[derive(Debug)]
 pub struct Admission {
     limits: Arc<Limits>,
@@ -55,13 +52,13 @@ pub struct Admission {
 }
 
 impl Limits {
-    /// As the settings say, in a process that may open so many descriptors (`None` for any number).
+    /// `descriptor_limit` is the process's limit on file descriptors; `None` means unlimited.
     pub fn new(settings: Arc<SettingsInForce>, descriptor_limit: Option<usize>) -> Arc<Self> {
         let descriptors_max = descriptor_limit.map_or(usize::MAX, |limit| (limit / 2).max(1));
         Arc::new(Self { settings, descriptors_max, open: Mutex::default(), freed: Notify::new() })
     }
 
-    /// Why no further connection is accepted now.
+    /// Returns why no connection can be accepted now, if that is so.
     pub fn full(&self) -> Option<Full> {
         let open = self.open.lock().total;
         if open >= self.settings.get().max_connections {
@@ -73,12 +70,13 @@ impl Limits {
         }
     }
 
-    /// Waits until one more connection may be accepted. Until then new ones stay in the backlog, as with Kafka.
+    /// Waits until another connection may be accepted. As in Kafka, new ones stay in the backlog
+    /// meanwhile.
     pub async fn room(&self) {
         loop {
             let (freed, changed) = (self.freed.notified(), self.settings.changed());
             tokio::pin!(freed, changed);
-            // Interest first, then the look: nothing is missed in between.
+            // Register before checking, so that no notification is missed.
             freed.as_mut().enable();
             changed.as_mut().enable();
             if self.full().is_none() {
@@ -91,7 +89,8 @@ impl Limits {
         }
     }
 
-    /// Counts a connection from `address`; `None` if it has too many. Waits where another listener took the last place.
+    /// Admits a connection from `address`, or returns `None` if that address is at its limit. Waits
+    /// if another listener took the last slot.
     pub async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Admission> {
         let address = address.to_canonical();
         loop {
@@ -139,7 +138,7 @@ impl Drop for Admission {
             }
         }
         drop(open);
-        // One for each listener that waits.
+        // Wake every waiting listener.
         self.limits.freed.notify_waiters();
     }
 }
@@ -202,7 +201,7 @@ mod tests {
             async move { limits.admit(address).await.is_some() }
         });
         tokio::task::yield_now().await;
-        assert!(!second.is_finished(), "both got in");
+        assert!(!second.is_finished(), "both were admitted");
         drop(first);
         assert!(second.await.expect("no panic"));
     }

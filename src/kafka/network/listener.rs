@@ -8,32 +8,16 @@ use tokio::net::{TcpListener, lookup_host};
 
 use crate::config::{BrokerSettings, Listener};
 
-/// Why a listener cannot be had.
+/// Why a listener cannot be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// Its host is not known.
     #[error("listener {name}: the host '{host}' cannot be resolved: {source}")]
-    Resolve {
-        /// Of the listener.
-        name: String,
-        /// As configured.
-        host: String,
-        /// What the system said.
-        source: io::Error,
-    },
-    /// Its address cannot be taken.
+    Resolve { name: String, host: String, source: io::Error },
     #[error("listener {name}: {address} cannot be bound: {source}")]
-    Bind {
-        /// Of the listener.
-        name: String,
-        /// Resolved.
-        address: SocketAddr,
-        /// What the system said.
-        source: io::Error,
-    },
+    Bind { name: String, address: SocketAddr, source: io::Error },
 }
 
-/// The listeners of the settings, bound and not yet accepting: connections wait in the backlog.
+/// The bound listeners, which are not accepting yet. Connections wait in the backlog.
 #[derive(Debug)]
 pub struct Bound {
     /// In the order of the settings.
@@ -42,7 +26,8 @@ pub struct Bound {
 }
 
 impl Bound {
-    /// The addresses bound, in the order of the settings: where a port is 0 there, the chosen one is here.
+    /// Returns the bound addresses in the order of the settings, with the actual port in place of
+    /// 0.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
@@ -65,7 +50,7 @@ pub async fn bind(settings: &BrokerSettings) -> Result<Bound, BindError> {
     Ok(bound)
 }
 
-/// The first address of the host, IPv4 before IPv6 as Java prefers it.
+/// Returns the host's first address, preferring IPv4 as Java does.
 async fn resolve(listener: &Listener) -> Result<SocketAddr, BindError> {
     let to_error = |source| BindError::Resolve {
         name: listener.name.clone(),
@@ -101,14 +86,14 @@ fn listen_dual_stack(address: SocketAddr, settings: &BrokerSettings) -> io::Resu
 
 fn listen(address: SocketAddr, settings: &BrokerSettings) -> io::Result<StdListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // A restart must not wait for connections of the last run to time out.
+    // A restart must not wait for the previous run's connections to leave TIME_WAIT.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
-        // `[::]` takes IPv4 as well, as in Java.
+        // `[::]` also accepts IPv4, as in Java.
         socket.set_only_v6(false)?;
     }
-    // Before `listen`: accepted sockets inherit both, and the window scale is fixed in the handshake. -1 leaves it to the
-    // system, which then tunes them by itself.
+    // Set the buffer sizes before `listen`: accepted sockets inherit them, and the handshake fixes
+    // the window scale. With -1 the kernel tunes them automatically.
     if let Ok(size @ 1..) = usize::try_from(settings.socket_receive_buffer_bytes) {
         socket.set_recv_buffer_size(size)?;
     }

@@ -1,8 +1,9 @@
-//! What is on its way to one socket.
+//! The send queue of one connection.
 //!
-//! Small pieces (headers, encoded fields, single records) are copied into one reused buffer, so that the replies of several
-//! requests leave in one system call; larger ones are handed to the kernel where they lie. Records in files
-//! stay in the file until the socket has taken them, so a slow reader holds no memory.
+//! Small pieces (headers, encoded fields, single records) are copied into one reused buffer, so
+//! that several responses are sent in one system call. Larger pieces are written from where they
+//! are. Records in files stay there until the socket accepts them, so a slow consumer holds no
+//! memory.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -16,37 +17,37 @@ use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::sendfile as resident;
-use super::sendfile::{FileRun, STEP_BYTES};
+use super::sendfile::{self, FileRun, STEP_BYTES};
 use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::kafka::handler::{Response, ResponsePart};
 use crate::log::Part;
 
-/// Pieces up to this size are copied together: a copy of 4 KiB costs less than another element of a vectored write and lets
-/// go of the shared memory at once.
+/// Pieces up to this size are copied. Copying 4 KiB is cheaper than another element in a vectored
+/// write, and releases the shared memory immediately.
 const COPIED_BYTES_MAX: usize = 4 * 1024;
 
-/// Elements of one vectored write.
+/// The maximum number of elements in one vectored write.
 const SLICES_MAX: usize = 32;
 
-/// The buffer for small pieces keeps at most this much when it has been written.
+/// The maximum capacity that the buffer for small pieces keeps after a flush.
 const SMALL_BYTES_KEPT: usize = 16 * 1024;
 
-/// Bytes and file runs that a socket has not taken yet.
+/// The bytes and file ranges that have not been written to the socket yet.
 #[derive(Debug)]
 pub struct Outbox {
-    /// In order, before `small`.
+    /// The chunks in order. They are sent before `small`.
     chunks: VecDeque<Chunk>,
-    /// Small pieces behind the last chunk.
+    /// The small pieces after the last chunk.
     small: BytesMut,
-    /// Bytes, all of it.
+    /// The total unsent bytes.
     len: usize,
-    /// Of these, bytes in memory of its own that no permit covers.
+    /// The unsent bytes in owned memory that no permit covers.
     uncovered_len: usize,
-    /// A run of a file that is being read on the blocking pool, the next to be sent.
-    loading: Option<resident::Loading>,
+    /// The disk read for the file range at the front, running on the blocking pool.
+    loading: Option<sendfile::Loading>,
     memory: Arc<AnswerMemory>,
-    /// Pages may be lent to the socket. Kept to the end: nobody tells when the peer has read the last of them.
+    /// The permit to use `sendfile`. It is kept until the connection closes, because there is no
+    /// notification when the client has read the last page.
     borrows: Option<OwnedSemaphorePermit>,
 }
 
@@ -57,33 +58,33 @@ enum Chunk {
     File(FileRun),
 }
 
-/// Who answers for the memory of a chunk.
+/// What accounts for the memory of a chunk.
 #[derive(Debug)]
 enum Cover {
-    /// The permit that came with a long answer.
+    /// The permit that came with a large response.
     Own { _permit: Arc<AnswerPermit> },
-    /// The connection, which looks at [`Outbox::uncovered_len`].
+    /// The connection, through [`Outbox::uncovered_len`].
     Connection,
 }
 
 impl Outbox {
-    /// An empty one; what it reads from a disk counts against `memory`.
+    /// Creates an empty outbox whose disk reads are charged to `memory`.
     pub fn new(memory: Arc<AnswerMemory>) -> Self {
         let (chunks, small) = Default::default();
         Self { chunks, small, len: 0, uncovered_len: 0, loading: None, memory, borrows: None }
     }
 
-    /// Bytes that the socket has not taken yet.
+    /// Returns the total unsent bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Bytes in memory of its own that the socket has not taken yet, but for those of answers that brought a permit along.
+    /// Returns the unsent bytes in owned memory, excluding responses with their own permit.
     pub fn uncovered_len(&self) -> usize {
         self.uncovered_len
     }
 
-    /// True if a response that the socket has not taken yet holds a permit.
+    /// True if an unsent response holds a permit.
     pub fn holds_permit(&self) -> bool {
         self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, Cover::Own { .. })))
     }
@@ -138,7 +139,7 @@ impl Outbox {
         self.chunks.push_back(chunk);
     }
 
-    /// Writes until all is written or the socket takes no more; after a large step it lets other tasks run first.
+    /// Writes until the outbox is empty or the socket is full, yielding after each large step.
     pub fn poll_flush(
         &mut self,
         stream: &mut TcpStream,
@@ -163,14 +164,14 @@ impl Outbox {
         Poll::Ready(Ok(()))
     }
 
-    /// Gives the reused buffer back.
+    /// Frees the reused buffer if it is empty.
     pub fn release(&mut self) {
         if self.small.is_empty() {
             self.small = BytesMut::new();
         }
     }
 
-    /// Writes what lies in memory up to the next file run.
+    /// Writes the in-memory chunks up to the next file range.
     fn poll_memory(
         &mut self,
         stream: &mut TcpStream,
@@ -209,7 +210,7 @@ impl Outbox {
         slices
     }
 
-    /// Takes what was written off the front.
+    /// Removes the written bytes from the front.
     fn advance(&mut self, mut written: usize) {
         while written > 0 {
             let Some(chunk) = self.chunks.front_mut() else {
@@ -235,14 +236,14 @@ impl Outbox {
     fn advance_small(&mut self, written: usize) {
         self.uncovered_len -= written;
         if written == self.small.len() {
-            // To the front of the same memory, which the next reply finds in the cache.
+            // Rewind, so that the next response reuses memory that is in the CPU cache.
             self.small.clear();
         } else {
             self.small.advance(written);
         }
     }
 
-    /// Writes a step of the file run at the front.
+    /// Writes one step of the file range at the front.
     fn poll_file(
         &mut self,
         stream: &mut TcpStream,
@@ -255,7 +256,7 @@ impl Outbox {
             self.borrows = self.memory.try_borrow_pages();
         }
         let poll_write =
-            if self.borrows.is_some() { resident::poll_lend } else { resident::poll_copy };
+            if self.borrows.is_some() { sendfile::poll_lend } else { sendfile::poll_copy };
         let written = loop {
             if let Some(loading) = &mut self.loading {
                 let written = ready!(loading.poll_write(stream, cx));
@@ -275,7 +276,8 @@ impl Outbox {
     }
 }
 
-/// Moves `buf` forward by what it has of `written`; what is left of it.
+/// Advances `buf` by up to `written` bytes, subtracts them from `written`, and returns what remains
+/// of `buf`.
 fn advance_buf(buf: &mut impl Buf, written: &mut usize) -> usize {
     let step = buf.remaining().min(*written);
     buf.advance(step);

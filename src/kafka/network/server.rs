@@ -19,7 +19,7 @@ use super::creation_rate::CreationRate;
 use super::frame::FrameError;
 use super::limits::{Admission, Limits};
 use super::listener::Bound;
-use super::metrics as tally;
+use super::metrics;
 use super::rate_limited_log::{Cause, Complaints};
 use crate::broker::Broker;
 use crate::env::{Shutdown, descriptor_limit, spawn};
@@ -178,7 +178,7 @@ impl Connections {
             let end = connection.run().await;
             connections.log(address, &end);
             connections.broker.metrics.connections.decrement();
-            tally::closed(&connections.broker.metrics, &end);
+            metrics::closed(&connections.broker.metrics, &end);
             drop(admission);
             connections.open.remove(&id);
             connections.ended.notify_waiters();

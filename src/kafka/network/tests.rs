@@ -1,4 +1,4 @@
-//! A connection with handlers that do what a test wants: order, ends, panics, records in files.
+//! Tests of a connection with scripted handlers: ordering, closing, panics and records in files.
 
 use std::collections::HashMap;
 use std::io;
@@ -30,7 +30,7 @@ use crate::kafka::request::Handler;
 use crate::log::{Part, Slice};
 use crate::types::Timestamp;
 
-/// What a handler does with the body it gets. The keys are those of no real API.
+/// API keys that select a scripted handler. No real API uses them.
 const READY: i16 = 100;
 const LATER: i16 = 101;
 const SERIAL: i16 = 102;
@@ -65,21 +65,21 @@ static ROWS: [(Api, Handler); 13] = [
     row(LATER, |request| {
         let signal = started(&request.body);
         Ok(Outcome::Later(Box::pin(async move {
-            signal.await.expect("the test says when");
+            signal.await.expect("the test releases the handler");
             Ok(echo(&request.body))
         })))
     }),
     row(SERIAL, |request| {
         let signal = started(&request.body);
         Ok(Outcome::serial(async move {
-            signal.await.expect("the test says when");
+            signal.await.expect("the test releases the handler");
             Ok(echo(&request.body))
         }))
     }),
     row(SILENT, |_| Ok(Outcome::NoReply)),
-    row(CLOSE, |_| Ok(Outcome::Close(Disconnect("as told".to_owned())))),
-    row(PANIC, |_| panic!("as told")),
-    row(PANIC_LATER, |_| Ok(Outcome::Later(Box::pin(async { panic!("as told") })))),
+    row(CLOSE, |_| Ok(Outcome::Close(Disconnect("scripted".to_owned())))),
+    row(PANIC, |_| panic!("scripted")),
+    row(PANIC_LATER, |_| Ok(Outcome::Later(Box::pin(async { panic!("scripted") })))),
     row(RECORDS, |request| Ok(Outcome::Ready(records(&request.body)))),
     row(STORED, |request| Ok(Outcome::Ready(stored(&request.body)))),
     row(LARGE, |_| {
@@ -101,7 +101,7 @@ static ROWS: [(Api, Handler); 13] = [
     }),
     row(COVERED, |request| {
         let memory = request.session.response_memory();
-        let permit = memory.try_take(memory.limit_bytes()).expect("nobody has any yet");
+        let permit = memory.try_take(memory.limit_bytes()).expect("the pool is unused");
         let response = Response::from(BytesMut::zeroed(memory.limit_bytes()));
         Ok(Outcome::Ready(response.covered_by(permit)))
     }),
@@ -121,7 +121,8 @@ fn echo(body: &[u8]) -> Response {
     Response::from(BytesMut::from(body))
 }
 
-/// Waiting handlers by the body of their request: sender until the test uses it, receiver until the handler takes it.
+/// The channels that release waiting handlers, keyed by request body. The test takes the sender and
+/// the handler takes the receiver.
 #[derive(Default)]
 struct Signals {
     send: HashMap<Bytes, oneshot::Sender<()>>,
@@ -130,7 +131,7 @@ struct Signals {
 
 static SIGNALS: LazyLock<Mutex<Signals>> = LazyLock::new(Mutex::default);
 
-/// Prepares a handler that waits; unique per test, since tests run side by side.
+/// Prepares a waiting handler. `body` must be unique, because tests run concurrently.
 fn expect_wait(body: &'static [u8]) {
     let (send, receive) = oneshot::channel();
     let mut signals = SIGNALS.lock();
@@ -151,13 +152,13 @@ fn go_on(body: &'static [u8]) {
     sender.send(()).expect("the handler waits");
 }
 
-/// A broker whose connections the test runs itself.
+/// A broker whose connections the test creates itself.
 struct Bench {
     running: Running,
     directory: TempDir,
 }
 
-/// One connection of it.
+/// Both ends of one connection.
 struct Served {
     peer: TcpStream,
     control: Arc<Control>,
@@ -212,7 +213,8 @@ impl Served {
         self.peer.write_all(&bytes).await.expect("sent");
     }
 
-    /// Correlation id and body of the next response, `None` at the end.
+    /// Returns the correlation id and body of the next response, or `None` at the end of the
+    /// stream.
     async fn answer(&mut self) -> Option<(i32, Vec<u8>)> {
         let length = self.peer.read_i32().await.ok()?;
         let id = self.peer.read_i32().await.expect("a correlation id");
@@ -244,7 +246,7 @@ async fn a_reply_that_is_ready_waits_for_the_one_before_it() {
     assert_eq!(served.answer().await, Some((3, b"c".to_vec())));
 }
 
-/// The connection takes as much as it can and expects more behind it.
+/// After a read that fills the buffer, the connection expects more requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_leave_though_nothing_follows_requests_that_fill_a_read() {
     const HEAD_BYTES: usize = 14;
@@ -256,9 +258,9 @@ async fn replies_leave_though_nothing_follows_requests_that_fill_a_read() {
         if closes {
             served.peer.shutdown().await.expect("still open");
         }
-        // A connection that went to sleep with them would wake after the time that buffers of idle ones are kept.
+        // A connection that held the responses back would only wake at the buffer release timeout.
         let answer = timeout(Duration::from_secs(4), served.answer()).await;
-        assert_eq!(answer.expect("not kept back"), Some((1, b"last".to_vec())));
+        assert_eq!(answer.expect("not held back"), Some((1, b"last".to_vec())));
     }
 }
 
@@ -291,7 +293,7 @@ async fn nothing_starts_while_a_serial_effect_is_under_way() {
     while !is_started(b"serial") {
         tokio::task::yield_now().await;
     }
-    // The reply before it may leave, and the connection has had its turn with it.
+    // The earlier response can be sent, which shows that the connection has been polled.
     go_on(b"pending before serial");
     assert_eq!(served.answer().await, Some((0, b"pending before serial".to_vec())));
     assert!(!is_started(b"after serial"));
@@ -323,10 +325,10 @@ async fn a_panic_ends_its_connection_and_no_other() {
     for key in [PANIC, PANIC_LATER] {
         let mut served = bench.connect().await;
         served.send(&[(READY, b"a"), (key, b"")]).await;
-        // What was ready before a panic in the same turn may be lost with it.
+        // A response that was ready in the same poll as the panic may be lost.
         while served.answer().await.is_some() {}
         let end = served.end().await;
-        assert!(matches!(&end, End::Panic(text) if text == "as told"), "{end}");
+        assert!(matches!(&end, End::Panic(text) if text == "scripted"), "{end}");
     }
     other.send(&[(READY, b"still here")]).await;
     assert_eq!(other.answer().await, Some((0, b"still here".to_vec())));
@@ -363,7 +365,7 @@ async fn an_abort_does_not_wait_for_what_is_owed() {
     assert!(matches!(served.end().await, End::Stopped));
 }
 
-/// Peers that announce a large frame each, send half of it if it is taken, and no more.
+/// Opens connections that each announce a large frame, send up to half of it and then stall.
 async fn stalled(bench: &Bench, count: usize) -> Vec<Served> {
     let mut peers = Vec::new();
     for _ in 0..count {
@@ -381,7 +383,7 @@ async fn stalled(bench: &Bench, count: usize) -> Vec<Served> {
     peers
 }
 
-/// So much that two of them take more than [`small_budget`] has when they are whole.
+/// Two complete frames of this size need more than [`small_budget`] allows.
 const LARGE_FRAME_BYTES: usize = 2 << 20;
 
 async fn soon(holds: impl Fn() -> bool) {
@@ -412,7 +414,7 @@ async fn frames_that_wait_for_memory_keep_none_from_short_requests() {
     drop(stalled);
 }
 
-/// One of them has the memory that the other needs: neither waits for the other while both send.
+/// Each frame needs memory that another holds, which must not deadlock.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_frames_that_arrive_together_all_arrive() {
     let bench = Arc::new(Bench::start_with(small_budget()).await);
@@ -430,11 +432,11 @@ async fn large_frames_that_arrive_together_all_arrive() {
     let sending: Vec<_> = (0..16).map(send).collect();
     for sending in sending {
         let sent = timeout(Duration::from_secs(20), sending).await;
-        sent.expect("nobody waits for those who wait").expect("all are answered");
+        sent.expect("no deadlock").expect("all requests get a response");
     }
 }
 
-/// As those of a member do that waits for the other members to join.
+/// Like the requests of a group member that waits for a rebalance.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_wait_for_their_answer_keep_only_the_memory_that_their_handlers_use() {
     let bench = Bench::start_with(small_budget()).await;
@@ -447,17 +449,17 @@ async fn requests_that_wait_for_their_answer_keep_only_the_memory_that_their_han
     assert!(sent > budget.limit_bytes(), "more than there is memory for");
     soon(|| PARKED_BYTES.load(Ordering::Relaxed) == sent).await;
     let kept = budget.used_bytes() - before;
-    assert!(kept <= 2 * (body.len() + READ_BYTES), "{kept} bytes for what nobody uses");
+    assert!(kept <= 2 * (body.len() + READ_BYTES), "{kept} bytes for dropped requests");
 }
 
 static PARKED_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// The request that is not let go of yet: the next one never finds the memory free.
+/// The last request is retained, so that the next one never finds the buffer free.
 static PARKED_LAST: Mutex<Bytes> = Mutex::new(Bytes::new());
 
-/// Whether it sends nothing or a byte now and then.
+/// This applies whether the client sends nothing or an occasional byte.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frame_that_does_not_come_is_given_up_when_others_need_its_memory() {
-    // Looked at each second.
+    // This timeout gives a progress check every second.
     let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..small_budget() };
     let bench = Bench::start_with(settings).await;
     let mut first = stalled(&bench, 1).await.remove(0);
@@ -475,16 +477,17 @@ async fn a_frame_that_does_not_come_is_given_up_when_others_need_its_memory() {
         served.answer().await
     };
     let both = async { tokio::join!(honest, drips) };
-    let (answer, ()) = timeout(Duration::from_secs(20), both).await.expect("given up");
+    let (answer, ()) =
+        timeout(Duration::from_secs(20), both).await.expect("the stalled connection is closed");
     assert_eq!(answer.map(|(_, body)| body.len()), Some(LARGE_FRAME_BYTES));
     assert!(matches!(first.end().await, End::Slow));
 }
 
-/// A file of which any read may find nothing in the page cache; byte `i` is `i % 251`.
+/// A file whose reads may miss the page cache. Byte `i` is `i % 251`.
 #[derive(Debug)]
 struct Cold {
     len: usize,
-    /// Every so many-th look into the page cache finds nothing.
+    /// Every n-th non-blocking read misses.
     missing_each: usize,
     looks: Mutex<usize>,
 }
@@ -507,7 +510,7 @@ impl File for Cold {
         let mut looks = self.looks.lock();
         *looks += 1;
         if looks.is_multiple_of(self.missing_each) {
-            // Not resident, in each of the ways in which systems say so.
+            // Report a miss in each of the ways that systems do.
             return match *looks / self.missing_each % 3 {
                 0 => Ok(None),
                 1 => Ok(Some(0)),
@@ -540,7 +543,8 @@ impl File for Cold {
     }
 }
 
-/// Fields, records in memory, records in a file, and fields again. The body says how much of the file is there.
+/// Builds a response of fields, in-memory records, file records and more fields. The body selects
+/// whether the file is truncated.
 fn records(body: &[u8]) -> Response {
     const ANNOUNCED: usize = 3_000_000;
     let len = if body == b"cut" { ANNOUNCED - 1 } else { ANNOUNCED };
@@ -562,7 +566,7 @@ async fn records_from_memory_and_files_arrive_whole_and_in_order() {
     let bench = Bench::start().await;
     let mut served = bench.connect().await;
     served.send(&[(RECORDS, b"whole"), (READY, b"next")]).await;
-    let (_, body) = served.answer().await.expect("an answer");
+    let (_, body) = served.answer().await.expect("a response");
     let file: Vec<_> = (1000..3_001_000).map(|at| (at % 251) as u8).collect();
     let expected = [b"head", &vec![b's'; 700_000][..], b"sml", &file, b"tail"].concat();
     assert!(body == expected, "{} of {} bytes", body.len(), expected.len());
@@ -583,7 +587,7 @@ async fn a_file_shorter_than_announced_ends_the_connection() {
     );
 }
 
-/// The body is the path of a file; all of it but the first 1000 bytes is sent, from pages of the page cache.
+/// Builds a response from the cached file named by `path`, skipping its first 1000 bytes.
 fn stored(path: &[u8]) -> Response {
     let path = Path::new(std::str::from_utf8(path).expect("a path"));
     let file = Disk.open(path, OpenMode::ReadOnly).expect("written by the test");
@@ -604,10 +608,10 @@ async fn pages_of_a_file_are_lent_to_the_socket_in_order() {
     let content: Vec<_> = (0..3_001_000).map(|at| (at % 251) as u8).collect();
     let path = bench.directory.path().join("stored");
     let file = Disk.open(&path, OpenMode::CreateNew).expect("a new file");
-    file.write_all_at(&content, 0).expect("room");
+    file.write_all_at(&content, 0).expect("written");
     let path = path.to_str().expect("a path in text").as_bytes();
     served.send(&[(STORED, path), (READY, b"next")]).await;
-    let (_, body) = served.answer().await.expect("an answer");
+    let (_, body) = served.answer().await.expect("a response");
     let expected = [b"head", &content[1000..], b"tail"].concat();
     assert!(body == expected, "{} of {} bytes", body.len(), expected.len());
     assert_eq!(served.answer().await, Some((1, b"next".to_vec())));
@@ -631,9 +635,13 @@ async fn a_peer_that_never_reads_holds_little_and_is_closed_as_idle() {
     assert_eq!(other.answer().await, Some((0, b"not held up".to_vec())));
     let Served { peer, end, .. } = deaf;
     assert!(matches!(end.await.expect("no panic"), End::Idle));
-    // What the socket took, what waited in the outbox, and the one response that filled it.
+    // Only the responses in the socket buffer and the outbox, plus the one that filled it, were
+    // built.
     let started = LARGE_STARTED.load(Ordering::Relaxed);
-    assert!(started < REQUESTS / 4, "{started} responses of 1 MiB were made for nobody");
+    assert!(
+        started < REQUESTS / 4,
+        "{started} responses of 1 MiB were built for a client that does not read"
+    );
     drop(peer);
 }
 
@@ -647,13 +655,13 @@ async fn an_idle_connection_gives_its_buffer_back_and_serves_on() {
     served.send(&[(READY, b"a")]).await;
     assert_eq!(served.answer().await, Some((0, b"a".to_vec())));
     assert!(budget.used_bytes() > before, "the buffer counts");
-    // There is room for this much only when the buffer is given back.
+    // This much is free only after the buffer has been released.
     drop(budget.take(budget.limit_bytes() - before).await.expect("within the limit"));
     served.send(&[(READY, b"b")]).await;
     assert_eq!(served.answer().await, Some((0, b"b".to_vec())));
 }
 
-/// The runtime of this test has one async thread, the test's own.
+/// This test's runtime has a single async thread, the test's own.
 #[tokio::test]
 async fn a_large_request_is_handled_and_encoded_off_the_async_threads() {
     let bench = Bench::start().await;
@@ -666,7 +674,7 @@ async fn a_large_request_is_handled_and_encoded_off_the_async_threads() {
     }
 }
 
-/// Each of the busy connections would keep its buffer for as long as it is busy.
+/// A busy connection would otherwise keep its buffer indefinitely.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_frame_is_not_starved_by_a_steady_load_of_smaller_ones() {
     let bench = Bench::start_with(small_budget()).await;
@@ -700,7 +708,7 @@ async fn a_large_frame_is_not_starved_by_a_steady_load_of_smaller_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_that_is_not_read_is_given_up_when_others_need_its_memory() {
-    // Looked at each second.
+    // This timeout gives a progress check every second.
     let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..BrokerSettings::default() };
     let bench = Bench::start_with(settings).await;
     let mut silent = bench.connect().await;

@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::{FileKind, SnapshotId, segment};
-use super::torn_tail as torn;
-use super::torn_tail::Tail;
+use super::torn_tail::{self, Tail};
 use super::walk::{Verdict, WalkError, walk};
 use super::{quorum_state, snapshot};
 use crate::env::{File, FileSystem, OpenMode};
@@ -183,10 +182,10 @@ fn refuse_after_clean_stop(
     tail: Option<&Tail>,
     mark: CleanShutdown,
 ) -> Result<(), LoadError> {
-    if let Some(tail) = tail.filter(|tail| !torn::follows_clean_stop(tail, image, mark)) {
+    if let Some(tail) = tail.filter(|tail| !torn_tail::follows_clean_stop(tail, image, mark)) {
         return Err(damaged(tail, "the node was shut down cleanly"));
     }
-    if torn::lacks_clean_stop(image, mark) {
+    if torn_tail::lacks_clean_stop(image, mark) {
         let reason = format!(
             "the log ends at offset {}, before the records of the clean shutdown; {WAY_OUT}",
             image.end_offset
@@ -338,7 +337,7 @@ impl LogReader {
             let rest = walked.good_bytes..walked.file_bytes;
             let bad = examine(file.as_ref(), rest, self.next).map_err(io)?;
             let tail = Tail { path: path.to_owned(), bad, damage };
-            if !torn::is_last_append(file.as_ref(), &tail.bad).map_err(io)? {
+            if !torn_tail::is_last_append(file.as_ref(), &tail.bad).map_err(io)? {
                 return Err(damaged(&tail, "valid batches follow"));
             }
             self.tail = Some(tail);

@@ -24,7 +24,7 @@ impl RegisterBroker {
     pub(crate) fn is_by_highwater(&self) -> bool {
         let range = |name: &str| self.features.iter().find(|feature| feature.name == name);
         range("kraft.version").is_none()
-            && range(super::versions::METADATA_VERSION).is_some_and(|version| version.min > 1)
+            && range(super::METADATA_VERSION).is_some_and(|version| version.min > 1)
     }
 }
 

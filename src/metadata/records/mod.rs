@@ -18,7 +18,6 @@ pub use brokers::{
 pub use control::{ControlRecord, Voter};
 pub use opaque::{OpaqueChange, OpaqueKey};
 pub use topics::{PartitionChange, PartitionRecord, TopicRecord};
-pub use versions::METADATA_VERSION;
 pub use versions::{
     FORMAT_LEVEL, OLDEST_LEVEL, directories_supported, newest_level_of, transactions_supported,
 };
@@ -30,6 +29,9 @@ use crate::types::{BrokerId, ProducerId, TopicId};
 
 /// The number of producer ids allocated at a time, as in Kafka.
 pub(crate) const PRODUCER_ID_BLOCK: i64 = 1000;
+
+/// The feature that determines which records and versions the log may contain.
+pub const METADATA_VERSION: &str = "metadata.version";
 
 const FRAME_VERSION: u32 = 1;
 

@@ -2,9 +2,6 @@
 
 use super::{BrokerRegistrationChange, MetadataRecord, Versioned};
 
-/// The feature that determines which records and versions the log may contain.
-pub const METADATA_VERSION: &str = "metadata.version";
-
 /// 3.3-IV3: the oldest level that Kafka 4 accepts.
 pub const OLDEST_LEVEL: i16 = 7;
 

@@ -1,14 +1,15 @@
-//! Versions of an API that are newer than what the generated codec knows, for any API.
+//! Supports API versions that are newer than the generated codec.
 //!
-//! A newer version is mostly an older one with some fields more. So a request is read in two parts ([`request`]): the layout of
-//! the guard says which fields are new, they are taken out, and the generated decoder reads the rest as the last version that it
-//! knows. What was taken out comes as [`NewFields`], to be read in wire order. Structs of an answer get their new fields behind
-//! the generated ones ([`Raised`]); [`encode`] and the list encoders of this folder write what is around them in the
-//! last version that is known.
+//! A newer version is usually an older one with extra fields. [`request`] uses the guard's layout
+//! to strip those fields, and the generated decoder reads the rest as its latest version. The
+//! stripped values are returned as [`NewFields`], in wire order. In a response, [`Extended`]
+//! appends new fields after the generated ones. [`encode`] and the list encoders write everything
+//! else in the latest generated version.
 //!
-//! To serve a version that the generated codec lacks: raise `versions` in `api_table`, add the new fields of the request to the
-//! guard's layout, read with [`request`], wrap the structs of the answer in [`Raised`], and put Kafka's bytes under
-//! `tests/golden`. Where a version replaces fields (topic ids for names) a reader of its own stands beside this file.
+//! To support such a version: raise `versions` in `api_table`, add the new request fields to the
+//! guard's layout, decode with [`request`], wrap the response structs in [`Extended`], and add
+//! Kafka's bytes to `tests/golden`. A version that replaces fields (topic ids for names) needs its
+//! own reader in this folder.
 
 use std::vec;
 
@@ -20,12 +21,12 @@ use crate::kafka::guard::{self, Field};
 use crate::kafka::handler::{Disconnect, Outcome, Request, Response};
 use crate::types::wire::{Malformed, Reader, Writer};
 
-/// The version in which the generated codec writes and reads what there is of `version` in it.
+/// Returns `version`, capped at the latest one that the generated codec supports.
 pub fn generated<M: Message>(version: i16) -> i16 {
     version.min(M::VERSIONS.max)
 }
 
-/// Reads a request whose version may be newer than the generated decoder; `layout` is that of the guard.
+/// Decodes a request that may be newer than the generated decoder. `layout` is the guard's layout.
 pub fn request<M: Decodable + Message>(
     request: &Request,
     layout: &[Field],
@@ -33,7 +34,7 @@ pub fn request<M: Decodable + Message>(
     body(request.body.clone(), request.version, layout)
 }
 
-/// As [`request`], for a body that is at hand.
+/// Like [`request`], for a bare body.
 pub fn body<M: Decodable + Message>(
     body: Bytes,
     version: i16,
@@ -48,12 +49,13 @@ pub fn body<M: Decodable + Message>(
     Ok((message, NewFields(lowered.cut.into_iter())))
 }
 
-/// Values of a request that the generated message has no fields for, in wire order. None in versions that it knows.
+/// The values of the request fields that the generated message lacks, in wire order. Empty for
+/// versions that it supports.
 #[derive(Debug, Default)]
 pub struct NewFields(vec::IntoIter<Bytes>);
 
 impl NewFields {
-    /// The next one as `read` reads it; `None` where the version has none.
+    /// Decodes the next value with `read`. Returns `None` if there is none in this version.
     pub fn next<T>(
         &mut self,
         read: impl FnOnce(&mut Reader<'_>) -> Result<T, Malformed>,
@@ -63,28 +65,28 @@ impl NewFields {
     }
 }
 
-/// Encodes an answer that is in `version` what it was in the last version that the generated codec knows.
+/// Encodes a response that has not changed since the latest generated version.
 pub fn encode<M: Encodable + Message>(message: &M, version: i16) -> Result<Response, Disconnect> {
     super::encode(message, generated::<M>(version))
 }
 
-/// [`encode`] as the outcome of a handler whose answer is ready.
+/// Encodes `message` as a handler's immediate outcome.
 pub fn reply<M: Encodable + Message>(message: &M, version: i16) -> Outcome {
     encode(message, version).into()
 }
 
-/// A struct of an answer with fields that the generated one lacks.
+/// A response struct extended with fields that the generated one lacks.
 #[derive(Debug)]
 pub struct Raised<M, F> {
-    /// What the generated codec knows. It carries no unknown tags.
+    /// The generated part, which must have no tagged fields.
     pub message: M,
-    /// Writes the fields of versions that are newer than that; older ones have none.
+    /// Writes the new fields. It is only called for versions newer than the generated codec.
     pub new_fields: F,
 }
 
-/// What a list of an answer is made of.
+/// An element of a list in a response.
 pub trait Element {
-    /// Appends the struct as `version` has it.
+    /// Appends the element, encoded in `version`.
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect>;
 }
 
@@ -98,9 +100,9 @@ impl<M: Encodable + Message, F: Fn(&mut Writer)> Element for Raised<M, F> {
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect> {
         self.message.put(buffer, generated::<M>(version))?;
         if version > M::VERSIONS.max {
-            // Every flexible struct ends with its tags.
+            // The new fields go before the tagged fields, which end every flexible struct.
             let tags = buffer.split_off(buffer.len() - NO_TAGS.len());
-            assert_eq!(tags[..], NO_TAGS, "a raised struct carries no tags");
+            assert_eq!(tags[..], NO_TAGS, "an extended struct has no tagged fields");
             let mut writer = Writer::new(0, true);
             (self.new_fields)(&mut writer);
             buffer.extend_from_slice(&writer.into_inner());
@@ -110,5 +112,5 @@ impl<M: Encodable + Message, F: Fn(&mut Writer)> Element for Raised<M, F> {
     }
 }
 
-/// The tags of a struct without any.
+/// An empty section of tagged fields.
 const NO_TAGS: [u8; 1] = [0];
