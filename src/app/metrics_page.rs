@@ -194,9 +194,10 @@ fn names_in_sources(directory: &Path) -> Vec<String> {
         let path = entry.unwrap().path();
         if path.is_dir() {
             names.extend(names_in_sources(&path));
-        } else {
+        } else if !path.ends_with("tests.rs") {
             let source = std::fs::read_to_string(path).unwrap();
-            names.extend(literal.captures_iter(&source).map(|found| found[1].to_owned()));
+            let product = source.split("mod tests {").next().unwrap_or_default();
+            names.extend(literal.captures_iter(product).map(|found| found[1].to_owned()));
         }
     }
     names
