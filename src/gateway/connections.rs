@@ -1,8 +1,9 @@
-//! The open connections of the HTTP port, and which of them is closed to make room.
+//! The table of open HTTP connections, and their eviction.
 //!
-//! A new connection never waits, so probes are answered whatever other peers do: when the table is
-//! full, the connection whose last request is oldest is closed. Scrapes are spared, but only half of
-//! the connections may scrape at a time, and only a few may hold a response.
+//! A new connection never waits, so probes get a response whatever other clients do. When the table
+//! is full, the connection with the oldest last request is closed. Connections with a scrape in
+//! progress are exempt, but at most half of the connections may scrape at a time, and only a few
+//! may hold a response.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,10 +15,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::env::{Clock, Shutdown};
 
-/// Responses to scrapes that are being built or sent at a time.
+/// The most scrape responses that are being built or sent at a time.
 const SCRAPE_RESPONSES_MAX: usize = 2;
 
-/// A scrape that has waited this long closes the connection that is slowest to read its response.
+/// A scrape that has waited this long evicts the connection that has been sending its response
+/// longest.
 const SLOW_READER_AFTER: Duration = Duration::from_secs(2);
 
 /// The connections of one port.
@@ -32,7 +34,7 @@ pub(super) struct Connections {
 #[derive(Debug, Default)]
 struct Table {
     by_id: HashMap<u64, Entry>,
-    /// Counts events; orders them and names connections.
+    /// A logical clock that orders events and provides connection ids.
     ticks: u64,
 }
 
@@ -45,32 +47,32 @@ struct Entry {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// Anything but a scrape: other requests are answered at once.
+    /// No scrape is in progress. Other requests complete immediately.
     Idle,
-    /// A scrape waits, or its response is being built.
+    /// A scrape is waiting for a permit, or its response is being built.
     Scraping,
-    /// The response to a scrape is being sent.
+    /// A scrape response is being sent.
     Sending,
 }
 
-/// One connection; handlers find it among the extensions of a request.
+/// One connection. Route handlers get it from the request's extensions.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     connections: Arc<Connections>,
     id: u64,
     pub(super) address: SocketAddr,
-    /// Requested when the connection must make room.
+    /// Signalled when the connection is evicted.
     pub(super) close: Shutdown,
 }
 
-/// The right to hold one response to a scrape.
+/// A permit to hold one scrape response.
 #[derive(Debug)]
 pub(super) struct ScrapePermit {
     peer: Peer,
     _permit: OwnedSemaphorePermit,
 }
 
-/// A response to a scrape, which holds its permit until it has been sent.
+/// A scrape response, which holds its permit until it has been sent.
 #[derive(Debug)]
 pub(super) struct ScrapeBody {
     text: String,
@@ -83,7 +85,7 @@ impl Connections {
         Arc::new(Self { connections_max, table: Mutex::default(), responses, clock })
     }
 
-    /// Registers a new connection, and closes another if there are too many.
+    /// Registers a new connection, evicting another one if the table is full.
     pub(super) fn admit(self: &Arc<Self>, address: SocketAddr) -> Peer {
         let mut table = self.table.lock();
         if table.by_id.len() >= self.connections_max {
@@ -116,7 +118,7 @@ impl Table {
 }
 
 impl Peer {
-    /// A request has arrived.
+    /// Records that a request has arrived.
     pub(super) fn touch(&self) {
         let mut table = self.connections.table.lock();
         if let Some(activity) = table.by_id.get(&self.id).map(|entry| entry.activity) {
@@ -124,12 +126,12 @@ impl Peer {
         }
     }
 
-    /// The connection has ended.
+    /// Removes the connection from the table once it is closed.
     pub(super) fn leave(&self) {
         self.connections.table.lock().by_id.remove(&self.id);
     }
 
-    /// Waits until a response may be built; `None` if too many scrapes are in progress.
+    /// Waits for a permit to build a response; `None` if too many scrapes are in progress.
     pub(super) async fn begin_scrape(&self) -> Option<ScrapePermit> {
         let Connections { connections_max, table, responses, clock } = &*self.connections;
         {

@@ -1,4 +1,5 @@
-//! All metrics as text: the table of `observe`, the state of the broker, its topics, its process.
+//! The body of `/metrics`: the metrics of `observe`, plus the state of the broker, its topics and
+//! the process.
 
 use super::format::{counter, gauge};
 use super::{groups, process, topics, transactions};
@@ -7,14 +8,14 @@ use crate::broker::{GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Pool};
 use crate::observe::header;
 
-/// What has to be asked of coordinators; missing if they could not tell in time.
+/// The values that come from the coordinators. Each is `None` if its coordinator timed out.
 #[derive(Debug)]
 pub(super) struct Coordinated {
     pub(super) groups: Option<GroupScrape>,
     pub(super) transactions: Option<OpenTransactions>,
 }
 
-/// Prometheus' text format.
+/// Renders all metrics in the Prometheus text format.
 pub(super) fn text(session: &Session, coordinated: &Coordinated) -> String {
     let (stats, partitions) = (session.broker_stats(), session.partition_stats());
     let mut out = String::with_capacity(16 * 1024);
@@ -34,12 +35,12 @@ pub(super) fn text(session: &Session, coordinated: &Coordinated) -> String {
 }
 
 fn build(out: &mut String) {
-    header(out, "highwater_build_info", "gauge", "The version that runs.");
+    header(out, "highwater_build_info", "gauge", "The version of the broker.");
     out.push_str(concat!("highwater_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1\n"));
 }
 
-/// The one budget of bytes: tails of partitions, the state of coordinators, long answers, and everything that requests hold. What
-/// coordinators have loaded beyond their part of the budget is told all the same.
+/// The memory budget by use. Coordinator state is reported in full, even where it exceeds its share
+/// of the budget.
 fn memory(out: &mut String, stats: MemoryStats) {
     let MemoryStats { limit, tail_cache, coordinators, requests } = stats;
     header(out, "highwater_memory_used_bytes", "gauge", "Bytes of highwater.memory.bytes in use.");
@@ -64,18 +65,18 @@ fn memory_pools(out: &mut String, session: &Session) {
     per_pool("highwater_memory_pool_waiters", "Requests waiting for memory.", ByteBudget::waiters);
 }
 
-/// What the memory limit of producer state has cost.
+/// The effects of the memory limit on producer state.
 fn producer_state(out: &mut String, stats: &BrokerStats) {
     counter(
         out,
         "highwater_producers_evicted_total",
-        "Idle producers that a partition forgot before their expiry, for lack of memory.",
+        "Idle producers evicted from producer state before they expired, for lack of memory.",
         stats.producers_evicted,
     );
     counter(
         out,
         "highwater_producer_batches_refused_total",
-        "Batches refused with a retriable error because producer state was at its memory limit.",
+        "Batches rejected with a retriable error because producer state was at its memory limit.",
         stats.producer_batches_rejected,
     );
 }

@@ -1,6 +1,8 @@
-//! Groups, their offsets and how far they are behind, under the names that kafka_exporter and the JMX exporter give them.
+//! Consumer group metrics: state, committed offsets and lag. They use the names of kafka_exporter
+//! and the JMX exporter.
 //!
-//! There are series only for groups that exist, and of offsets only for partitions that a group has committed.
+//! Only existing groups have series, and only partitions with a committed offset have offset
+//! series.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,7 +13,8 @@ use crate::broker::{GroupLag, GroupLags, GroupScrape, PartitionLag};
 use crate::observe::header;
 use crate::types::{Timestamp, TopicName};
 
-/// States of classic groups, and what the JMX exporter calls their number in `GroupMetadataManager`.
+/// The states of a classic group, with the JMX exporter's name for each count in
+/// `GroupMetadataManager`.
 const CLASSIC_STATES: [(&str, &str); 5] = [
     ("PreparingRebalance", "numgroupspreparingrebalance"),
     ("CompletingRebalance", "numgroupscompletingrebalance"),
@@ -20,14 +23,14 @@ const CLASSIC_STATES: [(&str, &str); 5] = [
     ("Dead", "numgroupsdead"),
 ];
 
-/// States of groups of the new protocol.
+/// The states of a group that uses the consumer protocol (KIP-848).
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 
 pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timestamp) {
     gauge(
         out,
         "highwater_consumergroups_complete",
-        "1 if every shard of groups has answered this scrape.",
+        "1 if every group coordinator shard responded to this scrape.",
         u8::from(scrape.is_some_and(|scrape| scrape.shown.shards_failed == 0)),
     );
     let Some(scrape) = scrape else { return };
@@ -43,12 +46,12 @@ pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timest
 
 fn shards(out: &mut String, lags: &GroupLags) {
     let name = "kafka_server_group_coordinator_metrics_num_partitions";
-    header(out, name, "gauge", "Shards of groups that have a log, by state.");
+    header(out, name, "gauge", "Group coordinator shards that have a log, by state.");
     line(out, name, "state=\"active\"", lags.shards_active);
     line(out, name, "state=\"failed\"", lags.shards_failed);
 }
 
-/// Numbers of groups by protocol and state.
+/// Group counts by protocol and state.
 fn counts(out: &mut String, scrape: &GroupScrape) {
     let count = |group_type: &str, state: Option<&str>| -> usize {
         let is_counted =
@@ -66,7 +69,7 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
         line(out, name, &format!("state=\"{state}\""), count("classic", Some(state)));
     }
     let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
-    header(out, name, "gauge", "Groups of the consumer protocol, by state.");
+    header(out, name, "gauge", "Groups that use the consumer protocol, by state.");
     for state in CONSUMER_STATES {
         line(out, name, &format!("state=\"{state}\""), count("consumer", Some(state)));
     }
@@ -92,7 +95,7 @@ fn members_and_states(out: &mut String, groups: &[GroupLag]) {
         line(out, name, &group_label(group), group.members);
     }
     let name = "highwater_group_state";
-    header(out, name, "gauge", "1 for the type and the state of the group.");
+    header(out, name, "gauge", "Always 1; the labels give the type and state of the group.");
     for group in groups {
         let GroupLag { group_type, state, .. } = group;
         let labels = format!("{},type=\"{group_type}\",state=\"{state}\"", group_label(group));
@@ -100,7 +103,7 @@ fn members_and_states(out: &mut String, groups: &[GroupLag]) {
     }
 }
 
-/// A gauge of each committed offset; `None` leaves the series out.
+/// A gauge per committed offset. `None` omits the series.
 type OffsetGauge = (&'static str, &'static str, fn(&PartitionLag, Timestamp) -> Option<String>);
 
 fn partitions(out: &mut String, groups: &[GroupLag], now: Timestamp) {
@@ -110,12 +113,12 @@ fn partitions(out: &mut String, groups: &[GroupLag], now: Timestamp) {
             "Offset that the group has committed.",
             |entry, _| Some(entry.committed.to_string()),
         ),
-        ("kafka_consumergroup_lag", "Records that the group has still to read.", |entry, _| {
+        ("kafka_consumergroup_lag", "Records that the group has not consumed.", |entry, _| {
             entry.lag.map(|lag| lag.to_string())
         }),
         (
             "highwater_consumergroup_lag_seconds",
-            "Age of the first record that the group has still to read, 0 without one.",
+            "Age of the first record that the group has not consumed, or 0 without lag.",
             |entry, now| age_seconds(entry, now).map(|seconds| seconds.to_string()),
         ),
     ];
@@ -133,7 +136,8 @@ fn partitions(out: &mut String, groups: &[GroupLag], now: Timestamp) {
     }
 }
 
-/// Unknown if there are records to read whose age is not known. A record of the future is new.
+/// `None` if the lag is unknown, or the age of the first unconsumed record is. A timestamp in the
+/// future counts as age zero.
 #[expect(clippy::cast_precision_loss, reason = "exact up to 285,000 years")]
 fn age_seconds(entry: &PartitionLag, now: Timestamp) -> Option<f64> {
     let age_ms = match (entry.lag?, entry.waiting_since) {
@@ -143,7 +147,7 @@ fn age_seconds(entry: &PartitionLag, now: Timestamp) -> Option<f64> {
     Some(age_ms as f64 / 1e3)
 }
 
-/// A sum over committed offsets; `None` adds nothing.
+/// A sum over committed offsets. `None` contributes nothing.
 type SumGauge = (&'static str, &'static str, fn(&PartitionLag) -> Option<i64>);
 
 /// Sums over the partitions of each topic.
@@ -154,7 +158,7 @@ fn sums(out: &mut String, groups: &[GroupLag]) {
             "Sum of the offsets that the group has committed.",
             |entry| Some(entry.committed.get()),
         ),
-        ("kafka_consumergroup_lag_sum", "Records that the group has still to read.", |entry| {
+        ("kafka_consumergroup_lag_sum", "Records that the group has not consumed.", |entry| {
             entry.lag
         }),
     ];
@@ -176,7 +180,7 @@ fn sums(out: &mut String, groups: &[GroupLag]) {
 }
 
 fn line(out: &mut String, name: &str, labels: &str, value: impl Display) {
-    // Writing to a string cannot fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{name}{{{labels}}} {value}");
 }
 
@@ -184,7 +188,7 @@ fn group_label(group: &GroupLag) -> String {
     format!("consumergroup=\"{}\"", escaped(group.group.as_str()))
 }
 
-/// Names of groups may be any text; those of topics need no escape.
+/// Escapes a label value. A group id can be any text, whereas topic names never need escaping.
 fn escaped(text: &str) -> Cow<'_, str> {
     if !text.contains(['\\', '"', '\n']) {
         return Cow::Borrowed(text);

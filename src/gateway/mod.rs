@@ -1,7 +1,8 @@
-//! The HTTP front end: metrics and health on a port that is off unless it is set.
+//! The HTTP front end: metrics and health checks, on a port that is disabled by default.
 //!
-//! It is small and bounded on purpose: a few connections for a bounded time, a time-out for request heads, no bodies. It
-//! never uses the Kafka front end.
+//! Its resource use is bounded: few connections, a limited connection lifetime, a timeout for
+//! request headers and no request bodies. It reaches the broker through a session and does not
+//! depend on the Kafka front end.
 
 mod compat;
 mod connections;

@@ -1,4 +1,4 @@
-//! The metrics that every Prometheus client library exports about its process.
+//! The standard process metrics that Prometheus client libraries export.
 
 use super::format::{counter, gauge};
 use crate::env;
@@ -10,9 +10,9 @@ pub(super) fn expose(out: &mut String) {
         gauge(out, "process_resident_memory_bytes", "Resident memory.", bytes);
     }
     if let Some(count) = usage.open_descriptors {
-        gauge(out, "process_open_fds", "Open descriptors.", count);
+        gauge(out, "process_open_fds", "Open file descriptors.", count);
     }
     if let Some(count) = usage.descriptors_max {
-        gauge(out, "process_max_fds", "Most open descriptors.", count);
+        gauge(out, "process_max_fds", "Limit on open file descriptors.", count);
     }
 }

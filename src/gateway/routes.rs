@@ -1,4 +1,4 @@
-//! What the HTTP port answers.
+//! The HTTP routes.
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use super::exposition::{self, Coordinated};
 use crate::broker::off_thread;
 use crate::broker::session::{Caller, ListenerId, Session, SessionFactory};
 
-/// How long a scrape waits for coordinators whose shards are being loaded; after that it goes without them.
+/// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
 const COORDINATORS_WITHIN: Duration = Duration::from_secs(5);
 
-/// Besides Kubernetes' names the ones that other Kafka-compatible brokers and bridges are already polled under.
+/// The probes have the Kubernetes paths and those used by other Kafka-compatible brokers and
+/// bridges.
 pub(super) fn router(sessions: SessionFactory) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
@@ -44,7 +45,7 @@ impl FromRequestParts<SessionFactory> for Session {
     }
 }
 
-/// Prometheus' text format.
+/// Responds with all metrics in the Prometheus text format.
 async fn metrics(session: Session, Extension(peer): Extension<Peer>) -> Response {
     let Some(permit) = peer.begin_scrape().await else {
         return verdict(Some("too many scrapes are in progress".to_owned())).into_response();
@@ -54,17 +55,19 @@ async fn metrics(session: Session, Extension(peer): Extension<Peer>) -> Response
     let transactions = session.clock().timeout(COORDINATORS_WITHIN, session.open_transactions());
     let (groups, transactions) = tokio::join!(groups, transactions);
     let coordinated = Coordinated { groups: groups.ok(), transactions: transactions.ok() };
-    // Many partitions and groups make a long text. The permit goes with the work, which cannot be cancelled.
+    // The text is large with many partitions and groups. The job owns the permit, because it cannot
+    // be cancelled.
     let body = off_thread(move || permit.into_body(exposition::text(&session, &coordinated))).await;
     (content_type, Bytes::from_owner(body)).into_response()
 }
 
-/// The process lives and its log directories can be written.
+/// Liveness: the process is running and its log directories are writable.
 async fn healthy(session: Session) -> impl IntoResponse {
     verdict(session.health().why_unhealthy())
 }
 
-/// It serves every partition and is not about to stop. What was rebuilt or followed is listed.
+/// Readiness: every partition is available and the broker is not shutting down. The body also lists
+/// the health notes, such as state that was rebuilt.
 async fn ready(session: Session) -> impl IntoResponse {
     let (status, mut body) = verdict(session.health().why_not_ready());
     if let Some(notes) = session.health().notes_summary() {

@@ -1,5 +1,5 @@
-//! Accepts connections and serves them with the routes. Whatever a peer does, it holds one of a few connections, a few
-//! kilobytes, and both for a bounded time.
+//! The HTTP server. Whatever a client does, it can hold only one of a few connections and a few
+//! kilobytes, for a bounded time.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -21,19 +21,21 @@ use super::routes;
 use crate::broker::session::SessionFactory;
 use crate::env::{Clock, Shutdown, spawn};
 
-/// Connections that may wait to be accepted.
+/// The length of the accept queue.
 const BACKLOG: u32 = 128;
 
-/// What peers may take.
+/// Limits on what clients can use.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
-    /// Connections served at once; a further one closes the one that has been idle for longest.
+    /// The maximum number of connections. A further one closes the connection that has been idle
+    /// longest.
     connections: usize,
-    /// A request's head must be there within this time, also the next one of a connection that is kept.
+    /// The time allowed for a request's headers to arrive, including the next request on a
+    /// keep-alive connection.
     head_within: Duration,
-    /// A connection is not kept for longer: one that never reads its answers gives its place back.
+    /// The maximum lifetime of a connection, so that a client that never reads releases its slot.
     kept_for: Duration,
-    /// After that, or at a stop, what is being answered must be taken within this time.
+    /// The time allowed for sending a response in progress, after that lifetime or at shutdown.
     finish_within: Duration,
 }
 
@@ -44,13 +46,13 @@ const LIMITS: Limits = Limits {
     finish_within: Duration::from_secs(10),
 };
 
-/// Bytes of a request's head; the smallest that the HTTP library takes.
+/// The maximum size of a request's headers. This is the lowest limit that hyper accepts.
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 
-/// After `accept` found no descriptor or memory.
+/// The backoff after `accept` fails, typically for lack of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
-/// A running HTTP port.
+/// A running HTTP server.
 #[derive(Debug)]
 pub struct Gateway {
     address: SocketAddr,
@@ -58,7 +60,7 @@ pub struct Gateway {
     acceptor: JoinHandle<()>,
 }
 
-/// An HTTP port that is bound and not yet served: connections wait in the backlog.
+/// An HTTP port that is bound but not yet accepting. Connections wait in the backlog.
 #[derive(Debug)]
 pub struct BoundGateway {
     address: SocketAddr,
@@ -107,15 +109,16 @@ fn listen_dual_stack(port: u16) -> io::Result<TcpListener> {
 }
 
 impl Gateway {
-    /// The address bound.
+    /// The bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Stops accepting and closes idle connections; answers that are being written are finished by their own tasks.
+    /// Stops accepting and closes idle connections. Responses in progress are finished by their own
+    /// tasks.
     pub async fn stop(self) {
         self.stop.request();
-        // A panic in it has been reported when it happened.
+        // A panic in the task has already been logged.
         let _ = self.acceptor.await;
     }
 }
@@ -141,7 +144,8 @@ async fn accept_all(listener: TcpListener, shared: Shared) {
             Ok((stream, address)) => {
                 let peer = connections.admit(address);
                 let serving = serve(stream, shared.clone(), peer.clone());
-                // Not joined: it ends with its peer, with its time-out, with `stop`, or to make room.
+                // The task is detached. It ends when the client disconnects, on a timeout, at
+                // shutdown or on eviction.
                 drop(spawn(async move {
                     tokio::select! {
                         () = serving => {}
@@ -149,11 +153,12 @@ async fn accept_all(listener: TcpListener, shared: Shared) {
                     }
                     peer.leave();
                 }));
-                // A request that has already arrived is read before later connections push it out.
+                // Let the new task read a request that has already arrived, before later
+                // connections can evict it.
                 tokio::task::yield_now().await;
             }
             Err(error) => {
-                tracing::warn!(%error, "an HTTP connection cannot be accepted");
+                tracing::warn!(%error, "failed to accept an HTTP connection; retrying");
                 clock.sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -182,7 +187,7 @@ async fn serve(stream: TcpStream, shared: Shared, peer: Peer) {
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
-            // What is not taken by then is lost to the peer.
+            // Data that the client has not read by the deadline is discarded.
             clock.timeout(limits.finish_within, connection).await.unwrap_or(Ok(()))
         }
     };

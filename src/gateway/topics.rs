@@ -1,8 +1,8 @@
-//! Cluster, topics and partitions under the names that kafka_exporter and the JMX exporter give them, so that dashboards and
-//! alerts written for those work unchanged.
+//! Cluster, topic and partition metrics. They use the names of kafka_exporter and the JMX exporter,
+//! so existing dashboards and alerts work unchanged.
 //!
-//! Offsets are there for partitions whose log is open; one that nobody has touched since the start has none, and a scrape
-//! opens nothing.
+//! Offsets are reported only for partitions whose log is open. A scrape never opens a log, so a
+//! partition that has not been used since startup has no offset series.
 
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ use crate::metadata::PartitionState;
 use crate::observe::header;
 use crate::types::{BrokerId, TopicPartition};
 
-/// Name, help and value of a gauge that every partition has.
+/// The name, help text and value of a per-partition gauge.
 type PartitionGauge<T> = (&'static str, &'static str, fn(&T) -> i64);
 
 pub(super) fn expose(
@@ -28,7 +28,7 @@ pub(super) fn expose(
 }
 
 fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &MetadataView) {
-    gauge(out, "kafka_brokers", "Brokers of the cluster.", 1);
+    gauge(out, "kafka_brokers", "Brokers in the cluster.", 1);
     header(out, "kafka_broker_info", "gauge", "The broker and its address.");
     for address in &stats.advertised_addresses {
         let _ = writeln!(out, "kafka_broker_info{{id=\"{id}\",address=\"{address}\"}} 1");
@@ -38,7 +38,7 @@ fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &Metad
     for (name, help, value) in [
         (
             "kafka_controller_kafkacontroller_activecontrollercount",
-            "1: this node decides for itself.",
+            "Always 1: this broker is its own controller.",
             1,
         ),
         ("kafka_server_replicamanager_partitioncount", "Partitions on this broker.", partitions),
@@ -53,10 +53,10 @@ fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &Metad
             "Partitions below min.insync.replicas.",
             0,
         ),
-        ("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.", offline),
+        ("kafka_log_logmanager_offlinelogdirectorycount", "Offline log directories.", offline),
         (
             "kafka_server_replicamanager_partitionswithlatetransactionscount",
-            "Partitions with an open transaction that should have ended long ago.",
+            "Partitions with a transaction that is open well past transaction.max.timeout.ms.",
             stats.partitions_with_late_transactions,
         ),
     ] {
@@ -76,16 +76,18 @@ fn partitions_of_topics(out: &mut String, metadata: &MetadataView) {
         );
     }
     let states: [PartitionGauge<PartitionState>; 5] = [
-        ("kafka_topic_partition_leader", "Node that leads the partition.", |state| {
+        ("kafka_topic_partition_leader", "Id of the partition's leader.", |state| {
             i64::from(state.leader.get())
         }),
-        ("kafka_topic_partition_leader_is_preferred", "1 if the first replica leads.", |state| {
-            i64::from(state.replicas.first() == Some(&state.leader))
-        }),
+        (
+            "kafka_topic_partition_leader_is_preferred",
+            "1 if the preferred replica is the leader.",
+            |state| i64::from(state.replicas.first() == Some(&state.leader)),
+        ),
         ("kafka_topic_partition_replicas", "Replicas of the partition.", |state| {
             count(state.replicas.len())
         }),
-        ("kafka_topic_partition_in_sync_replica", "Replicas in sync.", |state| {
+        ("kafka_topic_partition_in_sync_replica", "In-sync replicas.", |state| {
             count(state.isr.len())
         }),
         (
@@ -118,7 +120,7 @@ fn offsets(out: &mut String, partitions: &[PartitionStats]) {
         ("kafka_topic_partition_current_offset", "High watermark.", |partition| {
             partition.high_watermark.get()
         }),
-        ("kafka_topic_partition_oldest_offset", "First offset.", |partition| {
+        ("kafka_topic_partition_oldest_offset", "Log start offset.", |partition| {
             partition.log_start_offset.get()
         }),
         (

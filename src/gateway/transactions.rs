@@ -1,5 +1,6 @@
-//! Open transactions: how many, in which state, since when. What became of those that ended is counted in the table of
-//! `observe`, and how far they hold consumers back is told of each partition in `topics`.
+//! Metrics of open transactions: their number by state, and the age of the oldest. Completed
+//! transactions are counted in `observe`, and `topics` reports the last stable offset lag of each
+//! partition.
 
 use std::fmt::Write as _;
 
@@ -9,7 +10,7 @@ use crate::coordinator::transactions::{TransactionOverview, TransactionState};
 use crate::observe::header;
 use crate::types::Timestamp;
 
-/// States that hold read_committed consumers back, and how they are labelled.
+/// The states that block read_committed consumers, with their labels.
 const STATES: [(TransactionState, &str); 4] = [
     (TransactionState::Ongoing, "ongoing"),
     (TransactionState::PrepareCommit, "prepare-commit"),
@@ -17,18 +18,18 @@ const STATES: [(TransactionState, &str); 4] = [
     (TransactionState::PrepareEpochFence, "prepare-epoch-fence"),
 ];
 
-/// `open` is missing if the shards could not tell in time.
+/// `open` is `None` if the coordinator timed out.
 pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Timestamp) {
     gauge(
         out,
         "highwater_transactions_complete",
-        "1 if every shard of transactions has answered this scrape.",
+        "1 if every transaction coordinator shard responded to this scrape.",
         u8::from(open.is_some_and(|open| open.shards_failed == 0)),
     );
     let Some(open) = open else { return };
     let name = "highwater_transaction_shards";
-    header(out, name, "gauge", "Shards of transactions that have a log, by state.");
-    // Writing to a string cannot fail.
+    header(out, name, "gauge", "Transaction coordinator shards that have a log, by state.");
+    // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{name}{{state=\"active\"}} {}", open.shards_active);
     let _ = writeln!(out, "{name}{{state=\"failed\"}} {}", open.shards_failed);
     let name = "highwater_transactions_open";
@@ -36,7 +37,7 @@ pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Tim
         out,
         name,
         "gauge",
-        "Transactions that have not ended in all their partitions, by state.",
+        "Transactions that have not completed in all their partitions, by state.",
     );
     for (state, label) in STATES {
         let count = open.transactions.iter().filter(|one| one.state == state).count();
@@ -45,7 +46,7 @@ pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Tim
     gauge(
         out,
         "highwater_transaction_oldest_seconds",
-        "Age of the oldest of these, 0 without any.",
+        "Age of the oldest open transaction, or 0 if there is none.",
         oldest_seconds(&open.transactions, now),
     );
 }
@@ -56,7 +57,7 @@ pub(super) fn expose_evictions(out: &mut String, evictions: u64) {
     counter(out, name, help, evictions);
 }
 
-/// One that was begun by a clock that runs ahead is new.
+/// A start time in the future counts as age zero.
 #[expect(clippy::cast_precision_loss, reason = "exact up to 285,000 years")]
 fn oldest_seconds(transactions: &[TransactionOverview], now: Timestamp) -> f64 {
     let ages = transactions.iter().map(|one| now.get().saturating_sub(one.start.get()));

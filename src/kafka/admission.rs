@@ -1,10 +1,10 @@
-//! Admission of requests: the memory that decoding a request takes is counted before it is decoded.
+//! Request admission: reserves the memory for decoding a request before it is decoded.
 //!
-//! The guard measures a body without allocating. Its [`Footprint`] gives the memory of the decoded
+//! The guard measures a body without allocating. The resulting [`Footprint`] covers the decoded
 //! request, the handler's working state and the part of the response that grows with the request.
-//! That much is taken from the pool of decoded requests and held until the response is sent. A request
-//! that can never fit closes its connection, like one above `socket.request.max.bytes`: a response
-//! with an error for each of its elements is the very thing that does not fit.
+//! That amount is taken from the pool for decoded requests and held until the response is sent. A
+//! request that can never fit closes its connection, like one above `socket.request.max.bytes`,
+//! because a response with an error for each of its elements would not fit either.
 //!
 //! A large request is measured, decoded, handled and encoded on the blocking pool.
 
@@ -20,30 +20,32 @@ use crate::broker::{AnswerPermit, off_thread};
 use crate::env::{ByteBudget, BytePermit};
 use crate::types::wire::Malformed;
 
-/// A request that takes no more than this is not counted; a connection limits their sum.
+/// A request up to this size takes no permit. The connection limits the total of such requests.
 const UNCOUNTED_BYTES_MAX: usize = 32 * 1024;
 
-/// The most that a request may take on an async thread: some thousand elements, a few milliseconds.
+/// The largest footprint handled on an async thread: a few thousand elements, or a few
+/// milliseconds.
 const INLINE_BYTES_MAX: usize = 2 << 20;
 
-/// The longest body that is handled on an async thread, whatever is in it.
+/// The longest body handled on an async thread, regardless of its content.
 const INLINE_BODY_BYTES_MAX: usize = 4 << 20;
 
-/// Handlers compare or hash a name for each element under it; this many bytes of that are inline.
+/// Handlers compare or hash a name once for each element under it. This limits the bytes processed
+/// that way on an async thread.
 const INLINE_NAME_BYTES_MAX: usize = 2 << 20;
 
 /// How long a request waits for memory before its connection is closed.
 const WAIT: Duration = Duration::from_secs(30);
 
-/// A request that was handed to its handler, or is on its way there.
+/// A request that has been passed to its handler, or is waiting for memory before it is.
 #[derive(Debug)]
 pub(super) struct Admitted {
     pub(super) outcome: Outcome,
-    /// Memory that it holds outside the budget until it is answered.
+    /// Memory that the request holds outside the budget until its response is sent.
     pub(super) uncounted_bytes: usize,
 }
 
-/// Checks the body of `request`, takes memory for it from `pool` and calls its handler.
+/// Validates the body of `request`, reserves memory for it in `pool` and calls its handler.
 pub(super) fn start(route: Route, request: RequestContext, pool: &Arc<ByteBudget>) -> Admitted {
     let api = route.api;
     let inline_max = INLINE_BYTES_MAX.min(pool.limit_bytes().max(UNCOUNTED_BYTES_MAX));
@@ -74,7 +76,7 @@ fn is_inline(footprint: &Footprint, request: &RequestContext) -> bool {
         && footprint.elements.saturating_mul(footprint.longest_text) <= INLINE_NAME_BYTES_MAX
 }
 
-/// The connection starts no other request until this one has been admitted and has had its effect.
+/// The connection starts no other request until this one has been admitted and has taken effect.
 fn start_off_thread(route: Route, request: RequestContext, pool: Arc<ByteBudget>) -> Outcome {
     Outcome::Serial(Box::pin(async move {
         match admit(route.api, request, &pool).await {
@@ -100,7 +102,7 @@ async fn admit(
     let bytes = footprint.bytes;
     let Ok(permit) = request.session.clock().timeout(WAIT, pool.take(bytes)).await else {
         return Err(Disconnect(format!(
-            "{} v{version} request waited {WAIT:?} for {bytes} bytes of memory to be decoded in; \
+            "{} v{version} request timed out after {WAIT:?} waiting for {bytes} bytes of decoding memory; \
              raise highwater.memory.bytes if this repeats",
             api.name
         )));
@@ -108,7 +110,7 @@ async fn admit(
     Ok((request, footprint, permit.ok_or_else(|| too_large(api, version, limit))?))
 }
 
-/// Calls the handler. Strings that are not UTF-8 get replacement characters, as in Kafka.
+/// Calls the handler. As in Kafka, invalid UTF-8 in strings is replaced with U+FFFD.
 fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Outcome {
     let api = route.api;
     if !footprint.is_utf8 {
@@ -121,7 +123,7 @@ fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Out
     request.handle_with(route.handler)
 }
 
-/// Keeps `permit` until the response is built, and as much of it as that needs until it is sent.
+/// Holds `permit` until the response is built, then resizes it to the response until that is sent.
 pub(super) fn holding(permit: BytePermit, outcome: Outcome) -> Outcome {
     match outcome {
         Outcome::Ready(response) => Outcome::Ready(covered(permit, response)),
@@ -151,7 +153,8 @@ fn layout(api: &Api) -> &'static [Field] {
     }
 }
 
-/// Memory per part of a request. `tests/wire/request_memory.rs` holds every API to these figures.
+/// Memory per part of a request. `tests/wire/request_memory.rs` checks every API against these
+/// figures.
 fn weights(api: &Api) -> Weights {
     const FETCH: i16 = 1;
     const OFFSET_COMMIT: i16 = 8;
@@ -164,18 +167,19 @@ fn weights(api: &Api) -> Weights {
     const LIST_TRANSACTIONS: i16 = 66;
     let usual = Weights { element: 512, number: 512, text_byte: 8 };
     match api.key {
-        // Partition numbers stay numbers; the rows of the response are admitted group by group.
+        // Partition indexes stay plain integers, and response memory is reserved per group.
         OFFSET_FETCH => Weights { number: 16, ..usual },
         FETCH => Weights { element: 1024, ..usual },
-        // Each partition may get a message that quotes the topic name.
+        // Each partition can get an error message that quotes the topic name.
         ELECT_LEADERS | ALTER_PARTITION_REASSIGNMENTS | DESCRIBE_PRODUCERS => {
             Weights { element: 1024, number: 1024, ..usual }
         }
-        // Each group is a command that waits in a coordinator's queue.
+        // Each group becomes a command in a coordinator's queue.
         DELETE_GROUPS => Weights { element: 2048, ..usual },
-        // The pattern is compiled.
+        // The transactional id pattern is compiled.
         LIST_TRANSACTIONS => Weights { text_byte: 256, ..usual },
-        // Metadata is copied once; the coordinator admits the records that it makes of it.
+        // Offset metadata is copied once. The coordinator accounts for the records it builds from
+        // it.
         OFFSET_COMMIT | TXN_OFFSET_COMMIT => Weights { text_byte: 2, ..usual },
         _ => usual,
     }

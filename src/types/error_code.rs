@@ -1,23 +1,24 @@
-//! Kafka's error codes (`org.apache.kafka.common.protocol.Errors`).
+//! Kafka's error codes (`org.apache.kafka.common.protocol.Errors`), shared by the coordinators, the
+//! Kafka front end and the client.
 //!
-//! Which failure of the broker becomes which code is decided where the failure's type is known: one exhaustive match beside
-//! the handler. This file only gives the numbers names and texts.
+//! This table only gives each number its name and default message. The mapping from a broker error
+//! to a code is an exhaustive match next to the handler that returns it.
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $name:ident = $code:literal, $kafka_name:literal, $text:literal;)*) => {
-        /// An error code of the protocol.
+        /// An error code of the Kafka protocol.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(i16)]
-        #[expect(missing_docs, reason = "each variant's meaning is its text")]
+        #[expect(missing_docs, reason = "`text` documents each variant")]
         pub enum ErrorCode {
             $($(#[$doc])* $name = $code,)*
         }
 
         impl ErrorCode {
-            /// Every code, by number.
+            /// Every code, in ascending order.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The code that `number` stands for, if Kafka knows one.
+            /// The code with this number, if Kafka defines one.
             pub const fn from_number(number: i16) -> Option<Self> {
                 match number {
                     $($code => Some(Self::$name),)*
@@ -32,7 +33,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Kafka's default message: what clients print when the response carries no text of its own.
+            /// Kafka's default message, which clients print when the response has no error message.
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*
@@ -48,7 +49,7 @@ impl ErrorCode {
         self as i16
     }
 
-    /// True for anything but [`ErrorCode::None`].
+    /// True for every code except [`ErrorCode::None`].
     pub const fn is_error(self) -> bool {
         self.number() != 0
     }

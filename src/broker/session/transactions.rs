@@ -52,8 +52,8 @@ pub(crate) enum TxnPartitionError {
 }
 
 impl MetadataView {
-    /// Finds a partition in order to write to it in a transaction. Clients may not add partitions of
-    /// internal topics.
+    /// Finds a partition in order to write to it in a transaction. Clients may not add partitions
+    /// of internal topics.
     pub(crate) fn partition_for_transaction(
         &self,
         topic: &str,
@@ -127,8 +127,9 @@ impl Session {
         })
     }
 
-    /// Adds the partition of `__consumer_offsets` that stores `group` to a transaction. If the topic
-    /// does not exist it is created first, because the partition depends on its partition count.
+    /// Adds the partition of `__consumer_offsets` that stores `group` to a transaction. If the
+    /// topic does not exist it is created first, because the partition depends on its partition
+    /// count.
     pub(crate) fn add_offsets_to_txn(
         &self,
         id: TransactionalId,

@@ -1,4 +1,4 @@
-//! Peers that are slow, large, silent or many.
+//! Tests with slow, silent, oversized and numerous clients.
 
 use axum::routing::get;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -7,16 +7,16 @@ use tokio::time::timeout;
 use super::*;
 use crate::env::SystemClock;
 
-/// So short that a test need not wait, so long that a busy machine does not trip over it.
+/// Short enough to keep the tests fast, and long enough for a busy machine.
 const SHORT: Duration = Duration::from_millis(300);
 
-/// Far beyond any test.
+/// Longer than any test runs.
 const LONG: Duration = Duration::from_secs(600);
 
 const PATIENT: Limits =
     Limits { connections: 2, head_within: LONG, kept_for: LONG, finish_within: LONG };
 
-/// More than the buffers of a socket hold.
+/// More than the socket buffers hold.
 const LARGE: usize = 64 << 20;
 
 async fn scrape(axum::Extension(peer): axum::Extension<Peer>) -> bytes::Bytes {
@@ -37,15 +37,15 @@ async fn serve_with(limits: Limits) -> Gateway {
 
 async fn send(gateway: &Gateway, bytes: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(gateway.address()).await.expect("the port is open");
-    // The other side may have heard enough already.
+    // The server may already have closed the connection.
     let _ = stream.write_all(bytes).await;
     stream
 }
 
-/// Everything up to the end of the connection.
+/// Reads until the connection is closed.
 async fn rest(mut stream: TcpStream) -> String {
     let mut answer = Vec::new();
-    // A reset is an end, too.
+    // A connection reset also ends the response.
     let _ = stream.read_to_end(&mut answer).await;
     String::from_utf8_lossy(&answer).into_owned()
 }
@@ -64,7 +64,7 @@ async fn a_head_that_never_ends_is_not_waited_for() {
     let kept = b"GET / HTTP/1.1\r\nhost: t\r\n\r\n";
     assert!(!rest(silent).await.contains("small"));
     assert!(!rest(slow).await.contains("small"));
-    assert!(rest(send(&gateway, kept).await).await.ends_with("small"), "then it is closed as well");
+    assert!(rest(send(&gateway, kept).await).await.ends_with("small"), "keep-alive times out too");
     gateway.stop().await;
 }
 
@@ -108,7 +108,7 @@ async fn connections_that_take_nothing_make_room() {
     let gateway = serve_with(Limits { kept_for: SHORT, finish_within: SHORT, ..PATIENT }).await;
     let request = b"GET /large HTTP/1.1\r\nhost: t\r\n\r\n";
     let stuck = [send(&gateway, request).await, send(&gateway, request).await];
-    assert!(is_served(&gateway).await, "once the two have had their time");
+    assert!(is_served(&gateway).await, "the stalled connections do not block a new one");
     drop(stuck);
     gateway.stop().await;
 }
@@ -119,7 +119,7 @@ async fn a_stop_is_not_held_up_by_peers() {
     let request = b"GET /large HTTP/1.1\r\nhost: t\r\n\r\n";
     let stuck = [send(&gateway, request).await, send(&gateway, request).await];
     let waiting = send(&gateway, ASK).await;
-    timeout(LONG / 10, gateway.stop()).await.expect("it ends while all places are taken");
+    timeout(LONG / 10, gateway.stop()).await.expect("shutdown completes while the table is full");
     drop((stuck, waiting));
 }
 
@@ -148,7 +148,7 @@ async fn scrapes_that_are_never_read_hold_up_neither_probes_nor_the_next_scrape(
             stream.read_u8().await.expect("the response has begun");
         }
         assert!(is_served(&gateway).await);
-        // Refused if half of the connections scrape; otherwise served instead of a slow reader.
+        // Rejected if half of the connections are scraping; otherwise it evicts a slow reader.
         assert!(next_bytes.contains(&rest(send(&gateway, SCRAPE).await).await.len()));
         gateway.stop().await;
     }

@@ -1,4 +1,5 @@
-//! The one table of APIs: it decides what is served, and the ApiVersions answer and `docs/apis.md` are generated from it.
+//! The table of supported APIs. Request dispatch, the ApiVersions response and `docs/apis.md` are
+//! all derived from it.
 
 pub(super) mod page;
 mod rows;
@@ -13,36 +14,38 @@ use super::guard::Field;
 use super::handler::{Outcome, Request};
 use super::request::Handler;
 
-/// One API of the protocol that this broker serves.
+/// A supported API of the Kafka protocol.
 #[derive(Debug)]
 pub struct Api {
     /// Kafka's API key.
     pub key: i16,
-    /// Kafka's name.
+    /// Kafka's name for the API.
     pub name: &'static str,
-    /// Versions served. What lies outside is answered by closing the connection, except for ApiVersions.
+    /// The supported versions. Any other version closes the connection, except for ApiVersions.
     pub versions: RangeInclusive<i16>,
-    /// Lowest version that ApiVersions tells. Differs from the lowest served for Produce alone: librdkafka before 2.11.1
-    /// compresses only if Produce v0 lies in the advertised range (Kafka's `ApiKeys.toApiVersionForApiResponse`).
+    /// The lowest version that ApiVersions advertises. It differs from the lowest supported version
+    /// only for Produce: librdkafka before 2.11.1 compresses only if Produce v0 is advertised
+    /// (Kafka's `ApiKeys.toApiVersionForApiResponse`).
     pub advertised_from: i16,
-    /// First version with compact lengths, tags and the longer headers (KIP-482).
+    /// The first version with compact lengths, tagged fields and the flexible headers (KIP-482).
     pub flexible_from: i16,
-    /// Who may ask.
+    /// Whether the API needs authentication. Not enforced: no listener authenticates clients.
     pub access: Access,
-    /// Which quota it counts against.
+    /// The quota that Kafka charges the API to. Not enforced: there are no quotas.
     pub throttle: Throttle,
-    /// How its body is made safe to decode.
+    /// How the request body is validated before it is decoded.
     pub body: Body,
-    /// Answers it.
+    /// Handles one request in a new anonymous session. Connections call the handler directly, with
+    /// their own session.
     pub handle: fn(Request) -> Outcome,
 }
 
-/// The authentication state that a request needs.
+/// The authentication state that a request requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Also before authentication.
+    /// Allowed before authentication.
     Anyone,
-    /// After authentication, where the listener asks for it.
+    /// Allowed only after authentication, if the listener requires it.
     Authenticated,
 }
 
@@ -53,22 +56,22 @@ pub enum Throttle {
     Produce,
     /// Bytes fetched.
     Fetch,
-    /// Time of request handlers.
+    /// Request handler time.
     Request,
     /// Partitions created and deleted.
     Mutation,
 }
 
-/// How the body of a request is made safe to decode.
+/// How a request body is validated before it is decoded.
 #[derive(Clone, Copy, Debug)]
 pub enum Body {
-    /// The guard checks it along this layout before the handler runs.
+    /// The guard validates the body against this layout before the handler runs.
     Guarded(&'static [Field]),
-    /// The handler's own reader checks counts against the bytes that remain.
+    /// The handler's own parser checks each count against the remaining bytes.
     OwnReader,
 }
 
-/// Key of the API that answers which APIs there are; it has rules of its own for unknown versions.
+/// The key of ApiVersions, which has its own rules for unsupported versions.
 pub const API_VERSIONS: i16 = 18;
 
 const FETCH: i16 = 1;
@@ -99,24 +102,25 @@ fn advertised_versions() -> Vec<ApiVersion> {
 }
 
 impl Api {
-    /// The API with this key, if it is served.
+    /// The API with this key, if it is supported.
     pub fn find(key: i16) -> Option<&'static Self> {
         Route::find(key).map(|route| route.api)
     }
 
-    /// True if a reply may wait for data that nobody has sent yet. Members that wait for others are answered when the broker
-    /// stops ([`Broker::stop_groups`](crate::broker::Broker::stop_groups)), so that they look for another coordinator.
+    /// Whether the response may wait for data that has not been produced yet. JoinGroup and
+    /// SyncGroup do not count: at shutdown they get a response, so that members look for another
+    /// coordinator.
     pub const fn is_long_poll(&self) -> bool {
         self.key == FETCH
     }
 
-    /// True for versions with compact lengths and tags.
+    /// Whether `version` has compact lengths and tagged fields.
     pub const fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
     }
 
-    /// True if the response header of `version` has a tag section. ApiVersions never has one, so that a client can read the
-    /// answer before it knows what the broker speaks.
+    /// Whether the response header of `version` has tagged fields. ApiVersions never has them, so
+    /// that a client can parse the response before it knows which versions the broker supports.
     pub const fn has_tagged_response_header(&self, version: i16) -> bool {
         self.key != API_VERSIONS && self.is_flexible(version)
     }
@@ -132,7 +136,7 @@ impl Api {
 const KEYS: usize = 128;
 const ABSENT: u8 = u8::MAX;
 
-/// Index into [`APIS`] by key.
+/// Maps an API key to its index in [`APIS`].
 static BY_KEY: [u8; KEYS] = {
     let mut by_key = [ABSENT; KEYS];
     let mut index = 0;
@@ -194,7 +198,7 @@ mod tests {
     fn the_page_of_apis_is_up_to_date() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/apis.md");
         if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {
-            std::fs::write(path, markdown()).expect("docs/apis.md can be written");
+            std::fs::write(path, markdown()).expect("docs/apis.md is writable");
         }
         let page = std::fs::read_to_string(path).expect("docs/apis.md");
         assert_eq!(page, markdown(), "run with HIGHWATER_WRITE_DOCS=1");

@@ -1,7 +1,7 @@
 //! AddOffsetsToTxn (25), versions 0-4. KIP-98, KIP-447, KIP-482, KIP-588, KIP-890.
 //!
-//! The partition of `__consumer_offsets` that keeps the group becomes part of the transaction. Deviation: that topic is made first if
-//! there is none, so that the partition named is the one that will keep the group.
+//! Adds the group's partition of `__consumer_offsets` to the transaction. Deviation: the topic is
+//! created first if it does not exist, so that the right partition is added.
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 

@@ -1,7 +1,8 @@
 //! AddPartitionsToTxn (24), versions 0-5. KIP-98, KIP-482, KIP-588, KIP-890.
 //!
-//! Clients ask for one transaction, up to version 3. From version 4 on brokers ask for several, and may ask whether partitions
-//! were added before. Such a request is under the rules of transactions of version 2, as in Kafka, which advertises it too.
+//! Up to version 3, a client sends one transaction. From version 4, a broker sends several and can
+//! request verification only. Those requests follow the rules of transaction version 2. Kafka
+//! advertises them to clients as well.
 
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -20,10 +21,11 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 use crate::types::{PartitionIndex, TopicPartition, TransactionVersion};
 
-/// First version with several transactions.
+/// The first version with several transactions.
 const SEVERAL_FROM: i16 = 4;
 const FENCED_FROM: i16 = 2;
-/// Only partitions that are looked for may be missing, and whoever looks for them knows the code.
+/// TRANSACTION_ABORTABLE results only from verification, and every version that can verify has the
+/// code.
 const ABORTABLE_FROM: i16 = SEVERAL_FROM;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -45,7 +47,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// The transaction of a request of a client.
+/// Converts the fields of versions 0-3 into a transaction entry.
 fn alone(body: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {
     AddPartitionsToTxnTransaction::default()
         .with_transactional_id(body.v3_and_below_transactional_id)
@@ -54,7 +56,8 @@ fn alone(body: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {
         .with_topics(body.v3_and_below_topics)
 }
 
-/// The code of each partition, in order, once it is known. What asks the coordinator stands in its queue when this returns.
+/// Yields the error code of each partition, in request order. Any command for the coordinator is
+/// queued before this returns.
 fn add(
     session: &Session,
     metadata: &MetadataView,
@@ -66,7 +69,7 @@ fn add(
     let found = lookup(metadata, &transaction.topics, requester);
     let count = found.len();
     if found.iter().any(Result::is_err) {
-        // One is enough: nothing is added then.
+        // If any partition is invalid, none is added.
         let code = |found: &Result<_, ErrorCode>| found.as_ref().err().copied();
         let codes =
             found.iter().map(|found| code(found).unwrap_or(ErrorCode::OperationNotAttempted));
@@ -128,7 +131,8 @@ fn result(
     transaction: AddPartitionsToTxnTransaction,
     codes: Vec<ErrorCode>,
 ) -> AddPartitionsToTxnResult {
-    // Kafka's answer names a topic without partitions unless they were looked for, or one of others does not exist.
+    // Kafka includes a topic without partitions, unless the request only verifies or a lookup
+    // failed.
     let names_all = !transaction.verify_only && !codes.iter().any(is_refused_before_asking);
     let is_named = |topic: &AddPartitionsToTxnTopic| names_all || !topic.partitions.is_empty();
     let mut codes = codes.into_iter();
@@ -148,7 +152,7 @@ fn result(
         .with_transactional_id(transaction.transactional_id)
 }
 
-/// Whether it is one of the codes of [`lookup`], which go with no others than these.
+/// Whether `code` results from a failed [`lookup`]. These codes never occur together with others.
 fn is_refused_before_asking(code: &ErrorCode) -> bool {
     matches!(
         code,

@@ -1,4 +1,5 @@
-//! AlterConfigs (33), versions 0-2: replaces all overrides of a resource. KIP-133, KIP-482. Deprecated since KIP-339.
+//! AlterConfigs (33), versions 0-2: replaces all overrides of a resource. KIP-133, KIP-482.
+//! Deprecated since KIP-339.
 
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;

@@ -1,8 +1,9 @@
 //! AlterPartitionReassignments (45), versions 0-1. KIP-455, KIP-860.
 //!
-//! One node has all replicas, so that the only reassignment there can be is the one that is in force already. It is accepted,
-//! as Kafka accepts it: `kafka-reassign-partitions.sh` asks for it before it moves partitions between the log directories of
-//! a broker. The texts are Kafka's (`ReplicationControlManager.alterPartitionReassignment`).
+//! One broker holds all replicas, so the only valid target is the current assignment. It is
+//! accepted, as in Kafka, because `kafka-reassign-partitions.sh` sends it before moving partitions
+//! between log directories. The error messages are Kafka's
+//! (`ReplicationControlManager.alterPartitionReassignment`).
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -40,7 +41,7 @@ fn respond(
     body: &AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     if body.topics.is_empty() {
-        // Kafka looks at nothing then, and answers what an answer begins with.
+        // Kafka returns a response with default values without further checks.
         return AlterPartitionReassignmentsResponse::default();
     }
     let metadata = session.metadata();

@@ -1,7 +1,7 @@
 //! AlterReplicaLogDirs (34), versions 1-2. KIP-113, KIP-482, KIP-858.
 //!
-//! Answered when the moves have begun. A destination of a partition that is not there yet is answered like every unknown partition,
-//! and remembered: the partition is put there if it comes.
+//! The response is sent once the moves have started. A partition that does not exist yet gets the
+//! usual error, but its destination is remembered and used if the partition is created.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ fn respond(session: &Session, body: &AlterReplicaLogDirsRequest) -> AlterReplica
     AlterReplicaLogDirsResponse::default().with_results(results.collect())
 }
 
-/// Of a partition that is named several times the last destination counts, as in Kafka.
+/// If a partition is listed more than once, the last destination wins, as in Kafka.
 fn destinations(body: &AlterReplicaLogDirsRequest) -> BTreeMap<(&str, i32), &str> {
     let mut destinations = BTreeMap::new();
     for dir in &body.dirs {

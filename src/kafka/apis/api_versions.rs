@@ -1,7 +1,8 @@
 //! ApiVersions (18), versions 0-5. KIP-35, KIP-511, KIP-584, KIP-1242.
 //!
-//! Deviations: of Kafka's features only those are told that are served. `transaction.version` tells clients whether to ask for
-//! transactions of version 2 (KIP-890); those who ask for them are served whatever it says.
+//! Deviations: only the supported features are reported. `transaction.version` indicates whether
+//! clients should use transaction version 2 (KIP-890), but requests of that version are accepted at
+//! any level.
 
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
@@ -15,25 +16,26 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{Disconnect, ErrorCode, Outcome, guard};
 use crate::types::BrokerId;
 
-/// A feature that is served, with the levels that are (Kafka's `Feature` and `MetadataVersion`).
+/// A supported feature and its range of levels (Kafka's `Feature` and `MetadataVersion`).
 struct ServedFeature {
     name: &'static str,
     min: i16,
     max: i16,
 }
 
-/// In the order of their names.
+/// Sorted by name.
 const FEATURES: [ServedFeature; 4] = [
     ServedFeature { name: GROUP_VERSION, min: 0, max: 1 },
     ServedFeature { name: "kraft.version", min: 0, max: 1 },
-    // From Kafka 3.3-IV3, the lowest that Kafka 4 supports, to 4.0-IV3, the level of a directory that we format.
+    // From 3.3-IV3, the lowest level that Kafka 4 supports, to 4.0-IV3, the level of a newly
+    // formatted directory.
     ServedFeature { name: "metadata.version", min: 7, max: 25 },
     ServedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
 
-/// First version whose clients understand a lowest level of 0 (KIP-1022).
+/// The first version whose clients accept a minimum level of 0 (KIP-1022).
 const MIN_0_FROM: i16 = 4;
-/// First version that tells who asks.
+/// The first version with the client's software name and version.
 const CLIENT_NAMES_FROM: i16 = 3;
 
 /// `apis` is the advertised version range of every API.
@@ -53,19 +55,20 @@ pub(crate) fn handle(request: RequestContext, apis: Vec<ApiVersion>) -> HandlerR
     Ok(lift::reply(&with_features(response, &request), version))
 }
 
-/// Which node of which cluster a client means to talk to (version 5): addresses may have been given to another one.
+/// The cluster and broker that the client intends to reach (version 5). An address may have been
+/// reassigned to another broker.
 #[derive(Debug)]
 struct Target {
-    /// `None` if it does not know.
+    /// `None` if the client does not know it.
     cluster_id: Option<String>,
-    /// −1 if it does not know.
+    /// -1 if the client does not know it.
     node_id: i32,
 }
 
 impl Target {
     const ANY_NODE: i32 = -1;
 
-    /// Why a client that looks for this target must not go on here. Both are known to it or neither is.
+    /// The error for a client that has reached the wrong broker. It must send both ids or neither.
     fn refusal(&self, cluster_id: &str, node_id: BrokerId) -> Option<ErrorCode> {
         match (self.cluster_id.as_deref(), self.node_id) {
             (None, Self::ANY_NODE) => None,
@@ -86,8 +89,8 @@ fn read(request: &RequestContext) -> Result<(ApiVersionsRequest, Target), Discon
     Ok((asked, target))
 }
 
-/// The answer to a version that is not served: version 0, so that every client can read it, with the versions of this one
-/// API, so that it knows what to ask with (KIP-511).
+/// The response to an unsupported version. It is encoded as version 0, which every client can
+/// parse, and lists the supported versions of ApiVersions so that the client can retry (KIP-511).
 pub(crate) fn unsupported_version(own_range: ApiVersion) -> Outcome {
     codec::reply(&failed(ErrorCode::UnsupportedVersion).with_api_keys(vec![own_range]), 0)
 }
@@ -109,7 +112,8 @@ fn with_features(response: ApiVersionsResponse, request: &RequestContext) -> Api
     response
 }
 
-/// A directory may hold a level above those that we would choose; its features are kept and served.
+/// The metadata of an existing directory may have a higher level than the maximum here. That level
+/// is kept and reported as supported.
 fn supported(feature: &ServedFeature, level: Option<i16>) -> SupportedFeatureKey {
     SupportedFeatureKey::default()
         .with_name(StrBytes::from_static_str(feature.name))

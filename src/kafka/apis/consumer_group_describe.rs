@@ -1,7 +1,7 @@
 //! ConsumerGroupDescribe (69), versions 0-1. KIP-848, KIP-1099.
 //!
-//! Answers stand in the order of the request; Kafka sorts them by the partitions that keep them.
-//! A group that is named twice is answered once.
+//! Groups are returned in request order; Kafka orders them by coordinator partition. A group that
+//! is listed twice is returned once.
 
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, GroupId};

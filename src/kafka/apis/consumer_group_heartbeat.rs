@@ -10,7 +10,6 @@ use crate::kafka::responses::coordinators;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: ConsumerGroupHeartbeatRequest = request.decode()?;
-
     let group = body.group_id.clone();
     let command = GroupCommand::ConsumerHeartbeat(groups::call(&request, body));
     let heard = groups::send(&request.session, &group, command);

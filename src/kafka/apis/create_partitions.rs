@@ -1,6 +1,6 @@
 //! CreatePartitions (37), versions 0-3. KIP-195, KIP-482, KIP-599.
 //!
-//! Answers stand in the order of the request; Kafka sorts failures first.
+//! Results are in request order; Kafka puts failures first.
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -48,7 +48,7 @@ fn result(outcome: GrowTopicOutcome) -> CreatePartitionsTopicResult {
         .with_error_message(None);
     match outcome.result {
         Ok(()) => result,
-        // Kafka sends no text with this one.
+        // Kafka sends no error message in this case.
         Err(GrowTopicError::UnknownTopic) => {
             result.with_error_code(code(&GrowTopicError::UnknownTopic).number())
         }

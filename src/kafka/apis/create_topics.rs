@@ -1,6 +1,6 @@
 //! CreateTopics (19), versions 2-7. KIP-4, KIP-195, KIP-464, KIP-482, KIP-525, KIP-599.
 //!
-//! Answers stand in the order of the request; Kafka puts names that come twice last.
+//! Results are in request order; Kafka puts duplicate names last.
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -18,16 +18,16 @@ use crate::kafka::responses::{blocking, oversized};
 use crate::kafka::{Disconnect, ErrorCode, Response, codec};
 use crate::types::{BrokerId, PartitionIndex};
 
-/// What a topic takes in the answer, with its configs.
+/// The size of a topic in the response, including its configs.
 const TOPIC_BYTES: usize = 2 * 1024;
 
-/// First version with compact lengths and tags.
+/// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 5;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: CreateTopicsRequest = request.decode()?;
     let RequestContext { version, session, .. } = request;
-    // Older versions show no configs, so their response is no larger than the request.
+    // Older versions return no configs, so their response is no larger than the request.
     let bytes = if version >= FLEXIBLE_FROM { body.topics.len() * TOPIC_BYTES } else { 0 };
     if oversized::refuses(&session, "CreateTopics", bytes) {
         let refused = |number: usize, _| too_many(&body.topics[number]);
@@ -71,7 +71,8 @@ fn spec(topic: &CreatableTopic) -> TopicSpec {
     }
 }
 
-/// The configs of each topic are told: of ten thousand topics in one request that is too much to hold but in encoded form.
+/// Each result includes the topic's configs. For ten thousand topics that fits in memory only in
+/// encoded form, so results are encoded one at a time.
 fn respond(session: &Session, wanted: CreateTopics, version: i16) -> Result<Response, Disconnect> {
     let outcomes = session.create_topics(wanted);
     let configs = session.created_topic_configs();
@@ -122,7 +123,6 @@ fn config(described: &DescribedConfig) -> CreatableTopicConfigs {
         .with_is_sensitive(described.sensitive)
 }
 
-/// The code of a topic that was not made.
 pub(super) fn code(error: &CreateTopicError) -> ErrorCode {
     match error {
         CreateTopicError::Duplicate

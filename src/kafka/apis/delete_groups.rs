@@ -1,4 +1,6 @@
-//! DeleteGroups (42), versions 0-3. KIP-229, KIP-482. Version 3 has a message for each group, which nothing here gives a reason for.
+//! DeleteGroups (42), versions 0-3. KIP-229, KIP-482.
+//!
+//! Version 3 adds an error message for each group, which is always null here.
 
 use std::collections::HashSet;
 
@@ -13,7 +15,7 @@ use crate::kafka::responses::coordinators::Asked;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec, guard};
 use crate::types::wire::Writer;
 
-/// First version with compact lengths and tags.
+/// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 2;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -36,12 +38,12 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 fn respond(results: Vec<DeletableGroupResult>, version: i16) -> Result<Response, Disconnect> {
     let mut results = results.into_iter();
     codec::encode_list(version, FLEXIBLE_FROM, results.len(), |_, _| {
-        let message = results.next().expect("as many as there are");
+        let message = results.next().expect("`encode_list` requests one element per result");
         Raised { message, new_fields: |writer: &mut Writer| writer.text(None) }
     })
 }
 
-/// A group that is named twice is deleted and answered once.
+/// A group that is listed twice is deleted and returned once.
 fn unique(groups: Vec<GroupId>) -> Vec<GroupId> {
     let mut seen = HashSet::new();
     groups.into_iter().filter(|group| seen.insert(group.clone())).collect()

@@ -1,6 +1,7 @@
 //! DeleteRecords (21), versions 0-2. KIP-107, KIP-482.
 //!
-//! The new log start is on disk before the answer; Kafka writes it within a minute.
+//! The new log start offset is durable before the response is sent; Kafka checkpoints it within a
+//! minute.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let timeout = Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0));
     let step = session.delete_records(deletions, timeout);
     let mut topics = body.topics;
-    // Kafka's answer does not name them.
+    // Kafka omits topics without partitions from the response.
     topics.retain(|topic| !topic.partitions.is_empty());
     Ok(Outcome::of_step(step, move |deleted| {
         let deleted: Vec<_> = deleted.into_iter().map(|result| result.map_err(code)).collect();

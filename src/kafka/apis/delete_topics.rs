@@ -1,6 +1,6 @@
 //! DeleteTopics (20), versions 1-6. KIP-4, KIP-322, KIP-482, KIP-516, KIP-599.
 //!
-//! Answers stand in the order of the request; Kafka shuffles them.
+//! Results are in request order; Kafka shuffles them.
 
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
@@ -23,7 +23,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// Names alone before version 6.
+/// Versions before 6 have only names.
 fn doomed(body: &DeleteTopicsRequest) -> Vec<TopicToDelete> {
     let by_name = |name: String| TopicToDelete { name: Some(name), id: Uuid::ZERO };
     let named = codec::names(&body.topic_names).into_iter().map(by_name);

@@ -1,6 +1,6 @@
 //! DescribeConfigs (32), versions 1-4. KIP-133, KIP-226, KIP-482, KIP-569.
 //!
-//! The same keys of the same resource, named twice, are answered once.
+//! A resource that is listed twice with the same keys is returned once.
 
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -17,14 +17,16 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
 use crate::kafka::{Disconnect, ErrorCode, Response, codec};
 
-/// Topics that are described on the async thread, at about 50 microseconds each.
+/// The most topics described on an async thread. Each takes about 50 µs.
 const TOPICS_INLINE_MAX: usize = 2;
 
-/// Longest answer, in bytes, but for one more resource; less in a small budget. The resources behind it get POLICY_VIOLATION. A request of eight bytes a
-/// resource could otherwise ask for any amount of memory. Ten thousand topics without documentation fit.
+/// Once the response exceeds this size (less with a small memory budget), the remaining resources
+/// get POLICY_VIOLATION. Otherwise a request of eight bytes per resource could use unbounded
+/// memory. Ten thousand topics without documentation fit.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
-/// What a topic takes in the answer, with documentation and synonyms. A broker takes ten times as much.
+/// The size of a topic in the response, with documentation and synonyms. A broker is ten times as
+/// large.
 const TOPIC_BYTES: usize = 16 * 1024;
 const BROKER_BYTES: usize = 10 * TOPIC_BYTES;
 
@@ -34,7 +36,7 @@ const LOGGER_SOURCE: i8 = 6;
 /// `ConfigType.UNKNOWN`.
 const UNKNOWN_TYPE: i8 = 0;
 
-/// First version with compact lengths and tags.
+/// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 4;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -85,7 +87,7 @@ fn respond(
                 Ok(configs) => show.resource(resource, &configs),
                 Err(error) => failed(resource, &error),
             },
-            // One unknown type spoils the whole request, as in Kafka.
+            // As in Kafka, one unknown resource type fails the whole request.
             None => refused(resource),
         }
     })
@@ -108,7 +110,7 @@ fn refused(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
 }
 
 fn too_long(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-    let message = "The answer would be too long; ask for fewer resources in one request.";
+    let message = "The response would be too large; request fewer resources at a time.";
     result(resource)
         .with_error_code(oversized::CODE.number())
         .with_error_message(Some(codec::text(message)))
@@ -127,13 +129,13 @@ fn failed(
 ) -> DescribeConfigsResult {
     let result = result(resource).with_error_code(code(error).number());
     match error {
-        // Kafka sends no text with this one.
+        // Kafka sends no error message in this case.
         DescribeConfigError::UnknownTopic => result,
         error => result.with_error_message(Some(codec::text(&error.to_string()))),
     }
 }
 
-/// What of a config the client asked for, and its version can say.
+/// The config details that the client requested and that its version supports.
 struct Show {
     synonyms: bool,
     kind: bool,

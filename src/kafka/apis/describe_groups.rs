@@ -1,7 +1,7 @@
 //! DescribeGroups (15), versions 0-6. KIP-345, KIP-430, KIP-482, KIP-1043.
 //!
-//! Answers stand in the order of the request; Kafka sorts them by the partitions that keep them.
-//! A group that is named twice is answered once.
+//! Groups are returned in request order; Kafka orders them by coordinator partition. A group that
+//! is listed twice is returned once.
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, GroupId};
@@ -15,7 +15,7 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::describe_list::{self, Entries, EntrySize};
 use crate::kafka::responses::oversized;
 
-/// First version that says in words why a group cannot be described.
+/// The first version with an error message for each group.
 const MESSAGE_FROM: i16 = 6;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {

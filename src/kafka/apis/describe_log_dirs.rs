@@ -1,8 +1,10 @@
 //! DescribeLogDirs (35), versions 1-5. KIP-113, KIP-482, KIP-784, KIP-827, KIP-1066.
 //!
-//! Version 5 says which directories take no new partitions. None do here: `cordoned.log.dirs` is not served.
+//! Version 5 reports cordoned directories. There are none, because `cordoned.log.dirs` is not
+//! supported.
 //!
-//! A partition that nothing was written to has no directory yet; it is shown, empty, in the directory that the metadata names.
+//! A partition that was never written to has no files yet. It is reported as empty, in the log
+//! directory that the metadata assigns to it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -22,13 +24,13 @@ use crate::kafka::{Disconnect, ErrorCode, Response, guard};
 use crate::types::TopicPartition;
 use crate::types::wire::Writer;
 
-/// What a partition takes while an answer is made, encoded and not.
+/// The memory per partition while the response is built, as a struct and encoded.
 const PARTITION_BYTES: usize = 320;
 
-/// First version with compact lengths and tags.
+/// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 2;
 
-/// First version with an error code for the whole request.
+/// The first version with a top-level error code.
 const ERROR_OF_ALL_FROM: i16 = 3;
 
 /// `IsCordoned`.
@@ -72,7 +74,7 @@ fn encode(results: Vec<DescribeLogDirsResult>, version: i16) -> Result<Response,
     codec::encode_around(&DescribeLogDirsResponse::default(), list, 0, results)
 }
 
-/// The partitions that are asked for.
+/// The partitions that a request selects.
 enum Asked<'a> {
     All,
     Some(HashSet<(&'a str, i32)>),
@@ -112,7 +114,7 @@ fn result(usage: &DirectoryUsage, version: i16) -> DescribeLogDirsResult {
     }
 }
 
-/// A directory that failed, now or at the start; tools compare its absolute path.
+/// The result for a log directory that failed, at startup or later. Tools compare absolute paths.
 fn offline(path: &Path) -> DescribeLogDirsResult {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     DescribeLogDirsResult::default()

@@ -1,7 +1,7 @@
 //! DescribeProducers (61), version 0. KIP-664.
 //!
-//! Deviation: what is named twice is answered once. A partition may know very many producers, so a short request for the same one
-//! again and again would call for an answer without bounds.
+//! Deviation: a partition that is listed twice is returned once. A partition can have very many
+//! producers, so a small request that repeats it could otherwise cause an unbounded response.
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::{
@@ -21,14 +21,14 @@ use crate::kafka::{ErrorCode, codec};
 use crate::log::ActiveProducer;
 use crate::types::{Offset, PartitionIndex, TopicName};
 
-/// What a producer takes while the response is built, encoded and not.
+/// The memory per producer while the response is built, as a struct and encoded.
 const PRODUCER_BYTES: usize = 128;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: DescribeProducersRequest = request.decode()?;
     let name = |topic: &TopicRequest| topic.name.clone();
     duplicates::merge_topics(&mut body.topics, name, |topic| &mut topic.partition_indexes, |i| *i);
-    // Without repeats, the response takes less than the state of all producers.
+    // Without duplicates, the response is smaller than the producer state of all partitions.
     let bytes = request.session.memory_pool(Pool::ProducerState).used_bytes();
     let RequestContext { version, session, .. } = request;
     Ok(blocking::later_reply(session, version, bytes, move |session| {
@@ -59,12 +59,12 @@ fn response(session: &Session, topics: Vec<TopicRequest>) -> DescribeProducersRe
     DescribeProducersResponse::default().with_topics(topics.collect())
 }
 
-/// Why nothing is told of any partition of a topic.
+/// The error that applies to every partition of a topic, if any.
 fn refusal(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
     if let Err(invalid) = TopicName::new(name) {
         let mut message = format!("Topic name is invalid: {invalid}");
         if codec::quoted(name) != name {
-            // It is repeated for each partition.
+            // The message is repeated for each partition, so shorten a long name.
             message = message.replace(name, codec::quoted(name));
         }
         return Some((ErrorCode::InvalidTopicException, message));

@@ -1,6 +1,7 @@
 //! DescribeTopicPartitions (75), version 0. KIP-966.
 //!
-//! Topics come in the order of their names, however they are asked for; the cursor names the first partition of the next page.
+//! Topics are sorted by name, regardless of request order. The cursor points to the first partition
+//! of the next page.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +19,11 @@ use crate::kafka::{ErrorCode, codec};
 use crate::metadata::{PartitionState, Topic};
 use crate::types::TopicName;
 
-/// Topics or partitions that are gone through on the async thread; more go to the blocking pool.
+/// The most topics or partitions processed on an async thread. Larger requests use the blocking
+/// pool.
 const INLINE_MAX: usize = 300;
 
-/// What a topic or a partition takes while an answer is made, encoded and not.
+/// The memory per topic or partition while the response is built, as a struct and encoded.
 const ELEMENT_BYTES: usize = 640;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -55,13 +57,13 @@ fn respond(page: &Page, body: &DescribeTopicPartitionsRequest) -> DescribeTopicP
     }
 }
 
-/// Where a page begins.
+/// The first partition of a page.
 struct Start<'a> {
     topic: &'a str,
     partition: usize,
 }
 
-/// A cursor that names a topic which is not asked for, or no partition.
+/// The cursor has a topic that is not in the request, or a negative partition index.
 struct OutOfPlace;
 
 fn start_of(body: &DescribeTopicPartitionsRequest) -> Result<Start<'_>, OutOfPlace> {
@@ -84,7 +86,7 @@ fn refused(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResp
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }
 
-/// What a page is made from.
+/// Builds one page of the response.
 struct Page {
     metadata: MetadataView,
     session: Session,
@@ -119,7 +121,7 @@ impl Page {
         finished(topics, None)
     }
 
-    /// The topics from the start on, by name.
+    /// The selected topics from `start` onward, sorted by name.
     fn names<'a>(
         &'a self,
         start: &Start<'_>,

@@ -1,7 +1,7 @@
 //! DescribeTransactions (65), version 0. KIP-664.
 //!
-//! Deviation: what is named twice is answered once. A transaction may be in very many partitions, so a short request for the same
-//! one again and again would call for an answer without bounds.
+//! Deviation: a transactional id that is listed twice is returned once. A transaction can span very
+//! many partitions, so a small request that repeats it could otherwise cause an unbounded response.
 
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{

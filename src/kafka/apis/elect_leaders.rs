@@ -1,6 +1,7 @@
 //! ElectLeaders (43), versions 0-2. KIP-183, KIP-460, KIP-482.
 //!
-//! One node leads what it holds: an election is never needed, and none can help a partition that it does not hold.
+//! The only broker leads every partition that it holds. An election is therefore never needed, and
+//! cannot help a partition that the broker does not hold.
 
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -17,10 +18,10 @@ use crate::types::PartitionIndex;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// Topics that are answered on the async thread.
+/// The most topics and partitions processed on an async thread.
 const TOPICS_INLINE_MAX: usize = 1_000;
 
-/// What a topic or a partition takes while an answer is made, encoded and not.
+/// The memory per topic or partition while the response is built, as a struct and encoded.
 const ELEMENT_BYTES: usize = 256;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -58,7 +59,7 @@ fn respond(
     }
     let results = match &body.topic_partitions {
         Some(asked) => asked.iter().map(|topic| of_topic(topic, metadata, session)).collect(),
-        // Kafka names every topic, and of each only the partitions that an election was tried for.
+        // Kafka lists every topic, but only the partitions for which it attempted an election.
         None => {
             let topics = metadata.sorted_topics().into_iter();
             let names = topics.map(|topic| codec::topic_name(topic.name.as_str()));

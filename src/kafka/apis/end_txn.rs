@@ -1,6 +1,7 @@
 //! EndTxn (26), versions 0-5. KIP-98, KIP-482, KIP-588, KIP-890.
 //!
-//! Version 5 is how a client says that its transaction is of version 2: it is told what its producer is from now on.
+//! Version 5 implies transaction version 2. Its response has the producer id and epoch for the next
+//! transaction.
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
@@ -13,7 +14,7 @@ use crate::types::{self, ProducerIdAndEpoch, TransactionVersion};
 
 const FENCED_FROM: i16 = 2;
 const ABORTABLE_FROM: i16 = 4;
-/// First version of transactions of version 2.
+/// The first version that implies transaction version 2.
 const VERSION_2_FROM: i16 = 5;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {

@@ -1,8 +1,9 @@
-//! Fetch (1), versions 4-18. KIP-74, KIP-98, KIP-227, KIP-320, KIP-392, KIP-482, KIP-516, KIP-595, KIP-903, KIP-951,
-//! KIP-1166.
+//! Fetch (1), versions 4-18. KIP-74, KIP-98, KIP-227, KIP-320, KIP-392, KIP-482, KIP-516, KIP-595,
+//! KIP-903, KIP-951, KIP-1166.
 //!
-//! There is one replica: no preferred one is ever named, and a request that claims to come from another is told that there is
-//! no such replica. A partition that is named twice is answered once, for the last position named.
+//! There is one replica, so a preferred read replica is never returned, and a fetch from a follower
+//! fails as coming from an unknown replica. A partition that is listed twice is read once, at the
+//! last offset listed.
 
 use std::time::Duration;
 
@@ -26,20 +27,21 @@ use crate::kafka::{ErrorCode, Outcome, Response};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
-/// First version with sessions.
+/// The first version with fetch sessions.
 const SESSIONS_FROM: i16 = 7;
-/// First version that names topics by id.
+/// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
-/// First version that knows KAFKA_STORAGE_ERROR.
+/// The first version with KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
 
-/// First version that is told the leader where the client asked another or in an older epoch (KIP-951).
+/// The first version that returns the current leader with a leadership error (KIP-951).
 const LEADER_FROM: i16 = 16;
 
-/// Partitions of a session that are read on an async thread.
+/// The most partitions that are read on an async thread.
 const PARTITIONS_INLINE_MAX: usize = 2_048;
 
-/// A response with more bytes than this beside its records is counted until it is sent.
+/// A response with more bytes than this, excluding records, is charged to the budget until it is
+/// sent.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -124,12 +126,13 @@ fn session_ask(partition: &AskedPartition) -> SessionAsk {
     }
 }
 
-/// Every negative one is none.
+/// Any negative epoch means "no epoch".
 fn epoch(told: i32) -> LeaderEpoch {
     LeaderEpoch::new(told.max(LeaderEpoch::NONE.get()))
 }
 
-/// Kafka's answer where it fails: every partition as long as topics go by name, else none.
+/// Kafka's response to an invalid isolation level. It repeats the error for each partition only in
+/// versions that identify topics by name.
 fn without_isolation(version: i16, body: &FetchRequest) -> Response {
     let error = ErrorCode::UnknownServerError;
     let head = FetchHead { throttle_ms: 0, error, session_id: body.session_id };
@@ -148,7 +151,7 @@ fn without_isolation(version: i16, body: &FetchRequest) -> Response {
     response.finish()
 }
 
-/// Every negative id is a consumer's.
+/// Any negative replica id means a consumer.
 fn reader(body: &FetchRequest) -> Reader {
     if body.replica_id.0 >= 0 || body.replica_state.replica_id.0 >= 0 {
         Reader::Replica
@@ -157,7 +160,7 @@ fn reader(body: &FetchRequest) -> Reader {
     }
 }
 
-/// Negative sizes count as none.
+/// A negative size counts as zero.
 fn bytes(size: i32) -> usize {
     usize::try_from(size).unwrap_or(0)
 }
@@ -172,7 +175,7 @@ fn refused(version: i16, error: SessionError) -> Response {
     FetchResponse::new(version, head, 0, 0).finish()
 }
 
-/// What turns results into a response.
+/// Encodes the fetch results.
 struct Reply {
     version: i16,
     reader: Reader,
@@ -188,7 +191,8 @@ impl Reply {
         if response.uncovered_len() <= UNCOUNTED_BYTES_MAX {
             return response;
         }
-        // A short request in a large session has no permit of its own that could cover this.
+        // A small request in a large fetch session has no admission permit that could cover its
+        // response.
         let permit = self.session.memory_pool(Pool::DecodedRequests).empty_permit();
         response.covered_by(AnswerPermit::of(permit))
     }
@@ -217,7 +221,7 @@ impl Reply {
                 }
             }
         }
-        // Brokers know where they are.
+        // Followers already know the addresses of the brokers.
         let wants_endpoint = names_leader && self.reader == Reader::Consumer;
         response.finish_naming(wants_endpoint.then(|| self.endpoint()))
     }
@@ -230,13 +234,14 @@ impl Reply {
         current_leader: Option<LeaderIdAndEpoch>,
     ) {
         let code = self.code(error, partition);
-        // As Kafka has it: null where a read failed, nothing aborted where there is nothing to read.
+        // As in Kafka, the aborted transactions are empty for an unknown partition and null
+        // otherwise.
         let aborted = (error == FetchError::UnknownPartition).then_some(&[][..]);
         let failed = Answered::failed(partition.partition, code);
         response.partition(&Answered { aborted, current_leader, ..failed }, Default::default());
     }
 
-    /// Told to those who took another for the leader, or this one in an older epoch.
+    /// The current leader, for a client that has the wrong leader or an old leader epoch.
     fn leader(&self, partition: &SessionPartition, error: FetchError) -> Option<LeaderIdAndEpoch> {
         let is_told = matches!(error, FetchError::UnknownReplica | FetchError::FencedLeaderEpoch);
         if self.version < LEADER_FROM || !is_told {
@@ -256,7 +261,7 @@ impl Reply {
     fn code(&self, error: FetchError, partition: &SessionPartition) -> ErrorCode {
         let is_corrupt = || self.session.read_failed_on_corruption(partition);
         match (error, &partition.topic) {
-            // As Kafka does. Clients report it, whereas they retry a storage error silently.
+            // As in Kafka. Clients report this error, whereas they retry a storage error silently.
             (FetchError::Storage, _) if is_corrupt() => ErrorCode::CorruptMessage,
             (FetchError::Storage, _) if self.version < STORAGE_ERROR_FROM => {
                 ErrorCode::NotLeaderOrFollower
@@ -284,7 +289,8 @@ fn answer(response: &mut FetchResponse, partition: &SessionPartition, fetched: F
     response.partition(&answered, fetched.records);
 }
 
-/// Lengths of the runs of partitions that share a topic, as the response groups them.
+/// The lengths of the runs of consecutive partitions with the same topic. Each run is one topic
+/// entry.
 fn runs<T>(sent: &[(SessionPartition, T)]) -> Vec<usize> {
     sent.chunk_by(|(a, _), (b, _)| a.topic == b.topic).map(<[_]>::len).collect()
 }

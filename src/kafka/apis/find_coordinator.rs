@@ -1,8 +1,9 @@
 //! FindCoordinator (10), versions 0-6. KIP-98, KIP-482, KIP-699, KIP-890, KIP-932.
 //!
-//! One node coordinates every group and every transaction. Deviation: `__consumer_offsets` and `__transaction_state` are made at the
-//! first question and the answer given at once, where Kafka answers COORDINATOR_NOT_AVAILABLE until they are there. There are no share
-//! groups yet, so their coordinators, which version 6 can ask for, are refused like those of unknown types.
+//! One broker coordinates every group and transaction. Deviation: the first request creates
+//! `__consumer_offsets` or `__transaction_state` and then succeeds, whereas Kafka returns
+//! COORDINATOR_NOT_AVAILABLE until the topic exists. Share groups are not supported, so their key
+//! type (version 6) is rejected like an unknown one.
 
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -16,16 +17,16 @@ use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec};
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-/// First version that asks for several at once.
+/// The first version with several keys.
 const SEVERAL_FROM: i16 = 4;
-/// First version with a message beside the code.
+/// The first version with an error message.
 const MESSAGE_FROM: i16 = 1;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: FindCoordinatorRequest = request.decode()?;
     duplicates::remove(&mut body.coordinator_keys, StrBytes::clone);
     let known = matches!(body.key_type, GROUP | TRANSACTION);
-    // Nobody asks for a coordinator: no reason to make its topic.
+    // A request without keys does not create the internal topic.
     let nothing = request.version >= SEVERAL_FROM && body.coordinator_keys.is_empty();
     if !known || nothing {
         let code = if known { ErrorCode::None } else { ErrorCode::InvalidRequest };
@@ -58,7 +59,7 @@ fn respond(
     codec::encode(&response, version)
 }
 
-/// Where coordinators are, or why nobody knows.
+/// The coordinator's address, or the error that replaces it.
 struct Node {
     code: ErrorCode,
     id: BrokerId,
@@ -80,7 +81,7 @@ impl Node {
         }
     }
 
-    /// The message of success is the name of its code, as Kafka says it.
+    /// The response of versions 0-3. On success, Kafka's error message is the name of the code.
     fn alone(&self, version: i16) -> FindCoordinatorResponse {
         let message = if self.code.is_error() { self.code.text() } else { self.code.name() };
         FindCoordinatorResponse::default()
@@ -101,7 +102,7 @@ impl Node {
             .with_error_message(Some(self.message_of_key()))
     }
 
-    /// Kafka tells a request that makes no sense what may be wrong with it, and says nothing else in words.
+    /// Kafka sets a per-key error message only for INVALID_REQUEST.
     fn message_of_key(&self) -> StrBytes {
         match self.code {
             ErrorCode::InvalidRequest => codec::text(self.code.text()),

@@ -11,7 +11,6 @@ use crate::kafka::responses::coordinators;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: HeartbeatRequest = request.decode()?;
     let version = request.version;
-
     let group = body.group_id.clone();
     let command = GroupCommand::Heartbeat(groups::call(&request, body));
     let heard = groups::send(&request.session, &group, command);

@@ -1,7 +1,8 @@
 //! InitProducerId (22), versions 0-5. KIP-98, KIP-360, KIP-482, KIP-588, KIP-890.
 //!
-//! Without a transactional id: a fresh id, epoch 0. With one its coordinator decides. Version 6 (KIP-939) is not stable in
-//! Kafka 4.4, which neither advertises it nor answers it: a connection that asks with it is closed, there and here.
+//! Without a transactional id, the producer gets a new id with epoch 0. With one, the transaction
+//! coordinator assigns both. Version 6 (KIP-939) is unstable in Kafka 4.4, which does not advertise
+//! it and closes a connection that uses it. This broker does the same.
 
 use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId,
@@ -36,7 +37,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// What the producer believes to be: both of id and epoch, or neither.
+/// The producer's current id and epoch. A request must have both or neither.
 fn current(body: &InitProducerIdRequest) -> Result<Option<ProducerIdAndEpoch>, ErrorCode> {
     let claimed = transactions::producer(body.producer_id.0, body.producer_epoch);
     match (claimed.id == ProducerId::NONE, claimed.epoch == ProducerEpoch::NONE) {

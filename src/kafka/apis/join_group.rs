@@ -9,16 +9,15 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 use crate::kafka::{ErrorCode, codec};
 
-/// First version with a time-out of its own for the rebalance; before, it was the session's.
+/// The first version with a rebalance timeout. Earlier versions use the session timeout.
 const REBALANCE_TIMEOUT_FROM: i16 = 1;
-/// First version that may tell no protocol.
+/// The first version in which the protocol name may be null.
 const NULL_PROTOCOL_FROM: i16 = 7;
 
-/// Answers a JoinGroup request, mostly when the other members have joined too.
+/// The response is usually delayed until the other members have joined.
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: JoinGroupRequest = request.decode()?;
     let version = request.version;
-
     if version < REBALANCE_TIMEOUT_FROM {
         body.rebalance_timeout_ms = body.session_timeout_ms;
     }
@@ -37,7 +36,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     Ok(coordinators::later_covered(&request.session, version, response, members_len))
 }
 
-/// What the leader is told of the members, about: what they have said of themselves is that of the group.
+/// The approximate size of the member list that the leader receives. The members' metadata is
+/// shared with the group state until it is encoded.
 fn members_len(response: &JoinGroupResponse) -> usize {
     let members = response.members.iter();
     members.map(|member| size_of_val(member) + member.member_id.len() + member.metadata.len()).sum()
@@ -47,7 +47,8 @@ fn failed(code: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse::default().with_error_code(code.number())
 }
 
-/// No protocol is the empty name up to version 6 and null from version 7 (Kafka's `JoinGroupResponse`).
+/// A missing protocol name is empty up to version 6 and null from version 7 (Kafka's
+/// `JoinGroupResponse`).
 fn shaped(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
     let name = response.protocol_name.take().filter(|name| !name.is_empty());
     response.protocol_name = match name {

@@ -9,13 +9,12 @@ use crate::kafka::ErrorCode;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 
-/// First version in which several members may leave at once, each with a result of its own.
+/// The first version in which several members can leave at once, each with its own result.
 const MEMBERS_FROM: i16 = 3;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: LeaveGroupRequest = request.decode()?;
     let version = request.version;
-
     if version < MEMBERS_FROM {
         body.members = vec![MemberIdentity::default().with_member_id(body.member_id.clone())];
     }
@@ -32,7 +31,7 @@ fn failed(code: ErrorCode) -> LeaveGroupResponse {
     LeaveGroupResponse::default().with_error_code(code.number())
 }
 
-/// Before version 3 the only member's error is that of the request.
+/// Before version 3, the single member's error becomes the top-level error.
 fn shaped(response: LeaveGroupResponse, version: i16) -> LeaveGroupResponse {
     if version >= MEMBERS_FROM {
         return response;

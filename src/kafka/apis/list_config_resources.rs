@@ -1,6 +1,6 @@
 //! ListConfigResources (74), versions 0-1. KIP-714, KIP-1000, KIP-1142.
 //!
-//! Version 0 asks for subscriptions to client metrics only, of which there are none.
+//! Version 0 lists only client metrics subscriptions, of which there are none.
 
 use kafka_protocol::messages::list_config_resources_response::ConfigResource as Listed;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -11,16 +11,16 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
 use crate::kafka::{ErrorCode, codec};
 
-/// First version that names types of resources.
+/// The first version with resource types.
 const TYPES_FROM: i16 = 1;
 
-/// Resources that are listed on the async thread.
+/// The most resources listed on an async thread.
 const RESOURCES_INLINE_MAX: usize = 2_000;
 
-/// What a resource takes while an answer is made, encoded and not.
+/// The memory per resource while the response is built, as a struct and encoded.
 const RESOURCE_BYTES: usize = 256;
 
-/// The order of Kafka's answers.
+/// In the order of Kafka's response.
 const ALL: [ResourceType; 5] = [
     ResourceType::Group,
     ResourceType::ClientMetrics,
@@ -67,7 +67,7 @@ fn respond(
     response.with_config_resources(listed.collect())
 }
 
-/// The types that are asked for; `None` if one of them cannot be listed.
+/// The requested resource types; `None` if any of them cannot be listed.
 fn types(body: &ListConfigResourcesRequest, version: i16) -> Option<Vec<ResourceType>> {
     match (version, body.resource_types.is_empty()) {
         (0, _) => Some(vec![ResourceType::ClientMetrics]),

@@ -1,7 +1,9 @@
-//! ListOffsets (2), versions 1-11. KIP-79, KIP-98, KIP-207, KIP-320, KIP-405, KIP-482, KIP-734, KIP-1005, KIP-1023, KIP-1075.
+//! ListOffsets (2), versions 1-11. KIP-79, KIP-98, KIP-207, KIP-320, KIP-405, KIP-482, KIP-734,
+//! KIP-1005, KIP-1023, KIP-1075.
 //!
-//! There is one tier: the earliest local offset is the earliest, there is none in another tier and none that waits to be moved to
-//! it. `timeout_ms` of version 10 concerns that tier alone.
+//! There is no tiered storage. The earliest local offset equals the earliest offset, and there is
+//! no latest tiered or earliest pending upload offset. `timeout_ms` (version 10) applies only to
+//! tiered storage.
 
 use std::collections::HashSet;
 
@@ -20,10 +22,10 @@ use crate::kafka::{ErrorCode, Outcome, guard};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, PartitionIndex, Timestamp};
 
-/// What a consumer gives as its replica id.
+/// The replica id of a consumer.
 const CONSUMER: i32 = -1;
 
-/// First version whose answers tell an epoch.
+/// The first version whose response has a leader epoch.
 const LEADER_EPOCH_FROM: i16 = 4;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -34,7 +36,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let (questions, refusals) = match isolation {
         Some(_) => {
             let twice = take_out_repetition(&mut topics);
-            // Kafka's answer does not name what nothing was asked about.
+            // Kafka omits topics without partitions from the response.
             topics.retain(|topic| !topic.partitions.is_empty());
             questions(&session, &topics, &twice, version)
         }
@@ -47,7 +49,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// Transactions are a matter of consumers. `None` for a level that there is not, upon which Kafka fails.
+/// The isolation level applies only to consumers. `None` for an invalid level, on which Kafka
+/// fails.
 fn isolation(body: &ListOffsetsRequest) -> Option<Isolation> {
     let level = codec::isolation(body.isolation_level)?;
     Some(if body.replica_id.0 == CONSUMER { level } else { Isolation::ReadUncommitted })
@@ -57,7 +60,8 @@ fn partition_count(topics: &[ListOffsetsTopic]) -> usize {
     topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
-/// One question for each partition that is asked properly; for the others, at their place, why not.
+/// Returns a lookup for each valid partition, and for every partition in request order the error
+/// that makes it invalid, if any.
 fn questions(
     session: &Session,
     topics: &[ListOffsetsTopic],
@@ -91,7 +95,7 @@ fn question(
     session.offset_lookup(&topic.name, index, LeaderEpoch::new(asked.current_leader_epoch), query)
 }
 
-/// Partitions that a request names more than once. They are answered once.
+/// Removes repeated partitions, so that each gets one result, and returns those that were repeated.
 fn take_out_repetition(topics: &mut [ListOffsetsTopic]) -> HashSet<(TopicName, i32)> {
     let (mut seen, mut twice) = (HashSet::new(), HashSet::new());
     for ListOffsetsTopic { name, partitions, .. } in topics {
@@ -106,7 +110,8 @@ fn take_out_repetition(topics: &mut [ListOffsetsTopic]) -> HashSet<(TopicName, i
     twice
 }
 
-/// What a timestamp asks for; `None` for a special one that `version` does not have.
+/// The query that a timestamp stands for; `None` for a special value that `version` does not
+/// support.
 fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
     match timestamp {
         0.. => Some(OffsetQuery::At(Timestamp::new(timestamp))),
@@ -151,7 +156,7 @@ impl Answers {
         answer: Result<ListedOffset, ErrorCode>,
     ) -> ListOffsetsPartitionResponse {
         let partition = ListOffsetsPartitionResponse::default().with_partition_index(index);
-        // Offset, timestamp and epoch of a failure are −1, which are the defaults.
+        // After an error, offset, timestamp and leader epoch keep their default of -1.
         let listed = match answer {
             Ok(listed) => listed,
             Err(error) => return partition.with_error_code(error.number()),

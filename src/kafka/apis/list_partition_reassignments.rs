@@ -1,6 +1,7 @@
 //! ListPartitionReassignments (46), version 0. KIP-455.
 //!
-//! One node moves nothing; what is listed is what a metadata log taken over from a larger cluster has left unfinished.
+//! A single broker never reassigns partitions. Any that are listed were left unfinished in a
+//! metadata log that was migrated from a larger cluster.
 
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
@@ -16,10 +17,11 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
 use crate::metadata::{PartitionState, Topic};
 
-/// Partitions that are looked at on the async thread.
+/// The most partitions scanned on an async thread.
 const PARTITIONS_INLINE_MAX: usize = 2_000;
 
-/// What a partition that moves takes in the answer. Few do at a time: one in so many is counted on.
+/// The size of a reassignment in the response. Few run at a time, so the estimate assumes one for
+/// every `MOVING_SHARE` partitions.
 const MOVING_BYTES: usize = 256;
 const MOVING_SHARE: usize = 16;
 

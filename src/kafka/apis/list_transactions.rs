@@ -1,6 +1,7 @@
 //! ListTransactions (66), versions 0-2. KIP-664, KIP-994, KIP-1152.
 //!
-//! A pattern that exceeds the limits of `coordinator::pattern` is INVALID_REGULAR_EXPRESSION.
+//! A pattern that exceeds the limits of `coordinator::pattern` fails with
+//! INVALID_REGULAR_EXPRESSION.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -26,7 +27,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { session, version, .. } = request;
     Ok(Outcome::Serial(Box::pin(async move {
         match off_thread(move || Query::of(&body)).await {
-            // An empty filter would ask for all.
+            // All requested states are unknown. An empty state filter would match every
+            // transaction.
             Ok(query) if !query.unknown_states.is_empty() && query.filter.states.is_empty() => {
                 codec::reply(&query.empty(None), version)
             }
@@ -42,7 +44,7 @@ struct Query {
 }
 
 impl Query {
-    /// Compiles the pattern, so it runs on the blocking pool.
+    /// Compiles the pattern, so it must run on the blocking pool.
     fn of(body: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
         let pattern = body.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
         let pattern = pattern.map(Pattern::of_any_names).transpose();

@@ -1,8 +1,9 @@
-//! Metadata (3), versions 0-13. KIP-4, KIP-53, KIP-78, KIP-112, KIP-320, KIP-430, KIP-482, KIP-516, KIP-700, KIP-1102.
+//! Metadata (3), versions 0-13. KIP-4, KIP-53, KIP-78, KIP-112, KIP-320, KIP-430, KIP-482, KIP-516,
+//! KIP-700, KIP-1102.
 //!
-//! Deviations: a topic that is made because the client asks for it is answered with its leader at once, where Kafka answers
-//! UNKNOWN_TOPIC_OR_PARTITION until it is there; a topic that cannot be made is answered with the reason. Answers stand in the
-//! order of the request; Kafka puts topics that are not there last.
+//! Deviations: an auto-created topic is returned with its leader immediately, whereas Kafka returns
+//! UNKNOWN_TOPIC_OR_PARTITION until it exists. If creation fails, the topic has the error code of
+//! the cause. Topics are in request order; Kafka puts unknown topics last.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,23 +24,24 @@ use crate::kafka::{Disconnect, ErrorCode, Response};
 use crate::metadata::{PartitionState, Topic};
 use crate::types::{TopicId, TopicName};
 
-/// Topics and partitions that are answered on the async thread. One takes about 0.3 microseconds, so this stays below a tenth of
-/// a millisecond; longer answers are made on the blocking pool, in memory out of the byte budget.
+/// The most topics and partitions encoded on an async thread. Each takes about 0.3 µs, so this
+/// stays below 0.1 ms. Larger responses are built on the blocking pool, within the memory budget.
 const INLINE_MAX: usize = 300;
 
-/// What a topic or a partition takes in an answer, about: names are longer, most partitions shorter.
+/// The approximate encoded size of a topic or partition. Topics are larger, most partitions
+/// smaller.
 const ELEMENT_BYTES: usize = 64;
 
-/// First version in which a topic may have an id in the place of its name.
+/// The first version in which a topic name may be null.
 const NULL_NAMES_FROM: i16 = 10;
 
-/// First version that may ask for topics by their ids.
+/// The first version that can request topics by id.
 const IDS_FROM: i16 = 12;
 
-/// First version with an error beside those of the topics.
+/// The first version with a top-level error code.
 const ERROR_OF_ALL_FROM: i16 = 13;
 
-/// First version with compact lengths and tags.
+/// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 9;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -47,7 +49,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let has_null = || body.topics.iter().flatten().any(|topic| topic.name.is_none());
     if version < NULL_NAMES_FROM && has_null() || version == 0 && body.topics.is_none() {
-        return Err(Disconnect("null where the version has none".to_owned()));
+        return Err(Disconnect(
+            "malformed body: null topic list or name, which this version does not allow".to_owned(),
+        ));
     }
     let asked = match Asked::of(&body, version) {
         Ok(asked) => asked,
@@ -80,7 +84,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// What a request asks about.
+/// The topics that a request selects.
 enum Asked<'a> {
     Everything,
     Names(Vec<&'a str>),
@@ -88,8 +92,8 @@ enum Asked<'a> {
 }
 
 impl<'a> Asked<'a> {
-    /// INVALID_REQUEST for a request by id in a version that has no such thing. Where neither a name nor an id is given, Kafka
-    /// fails.
+    /// Fails with INVALID_REQUEST if the version cannot request topics by id. A topic with neither
+    /// name nor id gets UNKNOWN_SERVER_ERROR, as in Kafka.
     fn of(body: &'a MetadataRequest, version: i16) -> Result<Self, ErrorCode> {
         let Some(topics) = &body.topics else { return Ok(Self::Everything) };
         if topics.is_empty() && version == 0 {
@@ -101,7 +105,7 @@ impl<'a> Asked<'a> {
             return Err(ErrorCode::InvalidRequest);
         }
         if by_id {
-            // One id makes it a request by id, in which names do not count.
+            // If any topic has an id, the request is by id and all names are ignored.
             let ids = topics.iter().filter(|topic| !topic.topic_id.is_nil());
             return Ok(Self::Ids(unique(ids.map(|topic| codec::id_from_wire(topic.topic_id)))));
         }
@@ -111,7 +115,7 @@ impl<'a> Asked<'a> {
         Ok(Self::Names(unique(topics.iter().map(name))))
     }
 
-    /// Topics and partitions that the answer will hold.
+    /// The number of topics and partitions in the response.
     fn size(&self, metadata: &MetadataView) -> usize {
         let count = |topic: Option<&Topic>| topic.map_or(1, |topic| 1 + topic.partitions.len());
         match self {
@@ -136,14 +140,14 @@ fn unique<T: Copy + Eq + std::hash::Hash>(all: impl Iterator<Item = T>) -> Vec<T
     all.filter(|one| seen.insert(*one)).collect()
 }
 
-/// True if topics come into being by this request.
+/// Whether this request auto-creates any topic.
 fn creates(
     request: &RequestContext,
     body: &MetadataRequest,
     metadata: &MetadataView,
     asked: &Asked<'_>,
 ) -> bool {
-    // Before version 4 there was no way to say no; the decoder fills in "yes".
+    // Versions before 4 cannot disable auto-creation; the decoder defaults the field to true.
     body.allow_auto_topic_creation
         && match asked {
             Asked::Names(names) => {
@@ -157,7 +161,7 @@ fn named(body: &MetadataRequest) -> Vec<String> {
     body.topics.iter().flatten().map(|topic| name(topic).to_owned()).collect()
 }
 
-/// Kafka's answer to a request that it refuses as a whole: the error in every topic and nothing else.
+/// Kafka's response when the whole request fails: the error in every topic, and nothing else.
 fn refused(body: &MetadataRequest, version: i16, error: ErrorCode) -> MetadataResponse {
     let topics = body.topics.iter().flatten().map(|topic| {
         let refused = MetadataResponseTopic::default()
@@ -203,7 +207,7 @@ fn respond(
     answer.encode(&around, body)
 }
 
-/// Bytes behind the topics: authorized operations, error code, tags.
+/// The bytes that follow the topic list: authorized operations, error code and tagged fields.
 fn behind_topics(version: i16) -> usize {
     match version {
         ..=7 => 0,
@@ -214,11 +218,11 @@ fn behind_topics(version: i16) -> usize {
     }
 }
 
-/// What the parts of an answer need.
+/// Builds the parts of a response.
 struct Answer<'a> {
     request: &'a RequestContext,
     metadata: &'a MetadataView,
-    /// Topics that could not be made.
+    /// The topics that could not be auto-created.
     failed: HashMap<String, ErrorCode>,
     topic_operations: i32,
 }
@@ -234,7 +238,7 @@ impl Answer<'_> {
             .with_rack(codec::optional_text(rack))
     }
 
-    /// Topic by topic, so that memory holds the answer once and in its encoded form.
+    /// Encodes one topic at a time, so that only the encoded response is held in memory.
     fn encode(
         &self,
         around: &MetadataResponse,
@@ -243,7 +247,7 @@ impl Answer<'_> {
         let version = self.request.version;
         let list =
             LongList { version, flexible_from: FLEXIBLE_FROM, behind: behind_topics(version) };
-        // Answered before, if it is not allowed.
+        // `handle` has already rejected an invalid selection.
         let asked = Asked::of(body, version).unwrap_or(Asked::Names(Vec::new()));
         let capacity = asked.size(self.metadata) * ELEMENT_BYTES;
         match asked {

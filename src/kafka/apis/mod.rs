@@ -1,6 +1,8 @@
-//! One file per API: decode, call a use case of the broker, encode.
+//! The request handlers, one file per API (Kafka's `KafkaApis`).
 //!
-//! A handler holds no state, does no I/O and takes no lock of the engine's. Its row stands in `api_table.rs`.
+//! A handler decodes the request, calls the connection's session and encodes the response. It holds
+//! no state, does no I/O on an async thread and never accesses the broker directly. Each handler
+//! has a row in `api_table/rows.rs`.
 
 pub(super) mod add_offsets_to_txn;
 pub(super) mod add_partitions_to_txn;

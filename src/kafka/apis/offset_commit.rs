@@ -1,6 +1,6 @@
 //! OffsetCommit (8), versions 2-10. KIP-211, KIP-320, KIP-345, KIP-482, KIP-848.
 //!
-//! Answers stand in the order of the request; Kafka puts what does not exist first.
+//! Results are in request order; Kafka puts unknown partitions first.
 
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
@@ -23,7 +23,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body = offsets::commit_request(request.body.clone(), version)?;
     let asked = take_out_unknown(&mut body, &request.session.metadata(), version);
     if body.topics.is_empty() {
-        // Not even the group is looked at.
+        // With nothing to commit, the group is not validated.
         return Ok(codec::reply(&response(&asked, || 0), version));
     }
     let group = body.group_id.clone();
@@ -37,7 +37,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// What the request asked for. What exists of it stays in the request, named by name and by id.
+/// Removes unknown partitions from the request and sets both name and id of the remaining topics.
+/// Returns all requested topics.
 fn take_out_unknown(
     body: &mut OffsetCommitRequest,
     metadata: &MetadataView,
@@ -66,7 +67,7 @@ fn key(topic: &OffsetCommitRequestTopic, version: i16) -> TopicKey<'_> {
     }
 }
 
-/// The coordinator answers what it was asked, in that order.
+/// Merges the coordinator's results, which are in command order, with the rejected partitions.
 fn merged(asked: &[AskedTopic], committed: &OffsetCommitResponse) -> OffsetCommitResponse {
     let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
     let mut next = || codes.next().map(|partition| partition.error_code);

@@ -1,6 +1,6 @@
 //! OffsetDelete (47), version 0. KIP-496.
 //!
-//! Answers stand in the order of the request; Kafka puts what does not exist first.
+//! Results are in request order; Kafka puts unknown partitions first.
 
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -19,7 +19,6 @@ use crate::kafka::responses::coordinators;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: OffsetDeleteRequest = request.decode()?;
     let version = request.version;
-
     let asked = take_out_unknown(&mut body, &request.session.metadata());
     let group = body.group_id.clone();
     let command = GroupCommand::DeleteOffsets(body);
@@ -32,12 +31,12 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// An error of the whole request tells nothing of its topics.
+/// A response with a top-level error has no topics.
 fn failed(code: i16) -> OffsetDeleteResponse {
     OffsetDeleteResponse::default().with_error_code(code)
 }
 
-/// What the request asked for. What exists of it stays in the request.
+/// Removes unknown partitions from the request. Returns all requested topics.
 fn take_out_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> Vec<AskedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
@@ -52,7 +51,7 @@ fn take_out_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> 
     all
 }
 
-/// The coordinator answers what it was asked, in that order.
+/// Merges the coordinator's results, which are in command order, with the rejected partitions.
 fn merged(asked: &[AskedTopic], deleted: &OffsetDeleteResponse) -> OffsetDeleteResponse {
     if deleted.error_code != 0 {
         return failed(deleted.error_code);

@@ -1,7 +1,7 @@
 //! OffsetFetch (9), versions 1-10. KIP-88, KIP-320, KIP-447, KIP-482, KIP-709, KIP-848.
 //!
-//! Answers stand in the order of the request, but for topic ids that do not exist, which come last as with Kafka.
-//! A group, topic or partition that is named twice is answered once.
+//! Results are in request order, except that unknown topic ids come last, as in Kafka. A group,
+//! topic or partition that is listed twice is returned once.
 
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -24,12 +24,13 @@ use crate::kafka::responses::describe_list::{self, Entries, EntrySize, ROW_BYTES
 use crate::kafka::responses::oversized;
 use crate::kafka::{Disconnect, ErrorCode};
 
-/// First version with an error of the group, and with null for all its topics.
+/// The first version with a group-level error code, and with null meaning all topics.
 const GROUP_ERROR_FROM: i16 = 2;
-/// First version that asks for several groups.
+/// The first version with several groups.
 const SEVERAL_FROM: i16 = 8;
 
-/// Most partitions that may be named for one group: its coordinator answers them in one step.
+/// The most partitions that a request may list for one group. The coordinator processes them in one
+/// step.
 const GROUP_ROWS_MAX: usize = 262_144;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -42,9 +43,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     if version >= SEVERAL_FROM {
         return Ok(describe_list::respond(&session, version, entries, groups));
     }
-    let group = groups.pop().expect("versions before 8 ask about one group");
+    let group = groups.pop().expect("versions before 8 have exactly one group");
     if version < GROUP_ERROR_FROM && has_too_many_rows(&session, &group) {
-        // This version can only say so for each partition, which is what does not fit.
+        // This version has only per-partition errors, and a response with all of them would not
+        // fit.
         return Err(Disconnect(oversized::MESSAGE.to_owned()));
     }
     let (bytes, answering) = (entries.size(&session, &group).reply_bytes(), session.clone());
@@ -71,7 +73,7 @@ fn remove_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
     let join = |first: &mut OffsetFetchRequestGroup, later: OffsetFetchRequestGroup| {
         match (&mut first.topics, later.topics) {
             (Some(topics), Some(more)) => topics.extend(more),
-            // All topics.
+            // Null selects all topics.
             _ => first.topics = None,
         }
     };
@@ -104,7 +106,7 @@ impl Entries for Groups {
     type Entry = OffsetFetchResponseGroup;
 
     fn size(&self, session: &Session, group: &Self::Asked) -> EntrySize {
-        /// Metadata of the usual longest length (`offset.metadata.max.bytes`).
+        /// The default of `offset.metadata.max.bytes`.
         const METADATA_BYTES: usize = 4096;
         let (all, rows) = (session.group_state_bytes(&group.group_id), rows(group));
         let state_bytes = if group.topics.is_some() { all.min(rows * METADATA_BYTES) } else { all };
@@ -130,7 +132,7 @@ fn refused(group: GroupId) -> OffsetFetchResponseGroup {
     refused.with_error_code(oversized::CODE.number())
 }
 
-/// The groups that are asked about: one, at the top level, before version 8.
+/// The requested groups. Before version 8 there is one, in the top-level fields.
 fn groups_of(
     body: OffsetFetchRequest,
     version: i16,
@@ -153,10 +155,11 @@ fn groups_of(
     Ok(vec![OffsetFetchRequestGroup::default().with_group_id(body.group_id).with_topics(topics)])
 }
 
-/// A group whose shard has been asked.
+/// A group whose command has been sent to its coordinator.
 struct AskedGroup {
     id: GroupId,
-    /// As in the request, with the names of the ids that there are; `None` for all topics.
+    /// The requested topics, with the names of known topic ids filled in. `None` selects all
+    /// topics.
     topics: Option<Vec<OffsetFetchRequestTopics>>,
     answer: Asked<OffsetFetchResponseGroup>,
 }
@@ -199,8 +202,8 @@ impl AskedGroup {
     }
 }
 
-/// Consumers before Kafka 3.9 give up at COORDINATOR_NOT_AVAILABLE; NOT_COORDINATOR makes them look for the coordinator again
-/// (Kafka's `handleOffsetFetchException`).
+/// Consumers before Kafka 3.9 treat COORDINATOR_NOT_AVAILABLE as fatal. NOT_COORDINATOR makes them
+/// find the coordinator again (Kafka's `handleOffsetFetchException`).
 fn retriable(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
@@ -216,7 +219,7 @@ fn set_name(topic: &mut OffsetFetchRequestTopics, metadata: &MetadataView) {
     }
 }
 
-/// Every partition of `topics` with the error of the group.
+/// Moves the group's error code into every partition of `topics`.
 fn error_in_partitions(
     group: OffsetFetchResponseGroup,
     topics: &[OffsetFetchRequestTopics],
@@ -239,7 +242,8 @@ fn failed(topic: &OffsetFetchRequestTopics, code: i16) -> OffsetFetchResponseTop
         .with_partitions(topic.partition_indexes.iter().map(partition).collect())
 }
 
-/// The shard's answer, which is in the order of the question, and behind it UNKNOWN_TOPIC_ID where the request names no topic.
+/// Restores the topic ids in the coordinator's result, which is in request order, and appends the
+/// unknown ids with UNKNOWN_TOPIC_ID.
 fn with_unknown_ids(
     mut group: OffsetFetchResponseGroup,
     topics: &[OffsetFetchRequestTopics],
@@ -253,7 +257,7 @@ fn with_unknown_ids(
     group
 }
 
-/// The shard's answer about all topics, without those that have no id because they are gone.
+/// Fills in the topic ids of a result for all topics, and drops deleted topics, which have none.
 fn with_ids(
     mut group: OffsetFetchResponseGroup,
     metadata: &MetadataView,
@@ -270,7 +274,7 @@ fn with_ids(
     group
 }
 
-/// The response of the versions that ask about one group.
+/// The response of versions before 8, which have one group.
 fn response_of_one(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     OffsetFetchResponse::default()
         .with_error_code(group.error_code)

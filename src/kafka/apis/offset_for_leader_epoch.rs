@@ -53,7 +53,7 @@ fn response(
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }
 
-/// An unknown epoch is no error: both fields are −1, which are the defaults.
+/// An unknown epoch is not an error: both fields are -1, which is also their default.
 fn partition(index: i32, listed: &Result<ListedOffset, FetchError>) -> EpochEndOffset {
     let end = EpochEndOffset::default().with_partition(index);
     match listed {

@@ -1,7 +1,9 @@
-//! Produce (0), versions 3-13. KIP-98, KIP-110, KIP-219, KIP-467, KIP-482, KIP-516, KIP-890, KIP-951.
+//! Produce (0), versions 3-13. KIP-98, KIP-110, KIP-219, KIP-467, KIP-482, KIP-516, KIP-890,
+//! KIP-951.
 //!
-//! acks=0 answers nothing; an error there closes the connection. Up to version 11 the partitions of a transactional batch must
-//! have been added to the transaction, from version 12 on writing to them adds them (KIP-890).
+//! With acks=0 there is no response, and an error closes the connection. Up to version 11, the
+//! partitions of a transactional batch must already be part of the transaction. From version 12,
+//! writing to a partition adds it (KIP-890).
 
 use std::time::Duration;
 
@@ -20,13 +22,13 @@ use crate::kafka::{Disconnect, ErrorCode, Outcome, Response};
 use crate::log::{AppendError, Appended, BatchRejection};
 use crate::types::{Offset, PartitionIndex, TopicId, TransactionVersion};
 
-/// First version that may carry zstd.
+/// The first version that may carry zstd batches.
 const ZSTD_FROM: i16 = 7;
 
-/// First version that knows TRANSACTION_ABORTABLE.
+/// The first version with TRANSACTION_ABORTABLE.
 const ABORTABLE_FROM: i16 = 11;
 
-/// First version that adds partitions to transactions.
+/// The first version that adds partitions to the transaction implicitly.
 const TRANSACTION_V2_FROM: i16 = 12;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
@@ -41,7 +43,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             let reply = Reply { request: &request, acks: body.acks };
             reply.encode(topics(&body), body.topics, body.partitions, &produced)
         }
-        // The reply needs the names alone: the frame with all its records must not stay while the disk is at work.
+        // The response needs only topics and partition indexes. Release the frame with its records
+        // instead of holding it during disk I/O.
         later => {
             let (shape, acks) = (Shape::of(&body), body.acks);
             drop(body);
@@ -106,7 +109,7 @@ fn transaction(request: &RequestContext, body: &ProduceRequest) -> Option<Produc
     body.transactional_id().map(|id| ProduceTransaction { id: TransactionalId::new(id), version })
 }
 
-/// The topic is unknown, or only its partition is.
+/// The error code for a missing partition. An unknown topic id has a code of its own.
 fn unknown(session: &Session, topic: TopicKey<'_>) -> ErrorCode {
     match topic {
         TopicKey::Id(id) if !session.metadata().has_topic_id(id) => ErrorCode::UnknownTopicId,
@@ -114,7 +117,7 @@ fn unknown(session: &Session, topic: TopicKey<'_>) -> ErrorCode {
     }
 }
 
-/// The same error for every partition.
+/// Fails every partition of the request with the same error.
 fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceRequestError) -> Outcome {
     let (code, message) = match error {
         ProduceRequestError::Corrupt(rejection) => {
@@ -140,7 +143,7 @@ fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceReques
     Outcome::Ready(response.finish(0))
 }
 
-/// Topics and partitions of a request without its records.
+/// The topics and partitions of a request, without its records.
 struct Shape(SmallVec<[TopicShape; 1]>);
 
 struct TopicShape {
@@ -187,7 +190,7 @@ fn topics(
     })
 }
 
-/// What turns results into a response.
+/// Encodes the append results.
 struct Reply<'a> {
     request: &'a RequestContext,
     acks: i16,
@@ -279,8 +282,9 @@ fn success(index: PartitionIndex, appended: &Appended) -> PartitionAnswer<'stati
     }
 }
 
-/// Kafka has words about records, about several producers, and where a code stands for another that older clients would not take
-/// well.
+/// Kafka sets `error_message` only for record errors, for batches of several producers, and where
+/// it substitutes a code that older clients can handle. Limits that Kafka does not have get a
+/// message too.
 fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
     let is_translated = matches!(code, ErrorCode::InvalidTxnState | ErrorCode::NotEnoughReplicas);
     match error {
@@ -291,8 +295,9 @@ fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
     }
 }
 
-/// Kafka tells where the log begins if the log has refused the batch, but for a few errors, and not where the request was wrong
-/// before that (`ReplicaManager.appendRecordsToLocalLog`).
+/// Kafka reports the log start offset if the log rejected the batch, except for a few errors. It
+/// does not if the request failed before it reached the log
+/// (`ReplicaManager.appendRecordsToLocalLog`).
 fn tells_log_start(error: &ProduceError) -> bool {
     match error {
         ProduceError::Rejected(rejection) => match rejection {
@@ -358,8 +363,8 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
     }
 }
 
-/// Producers expect other codes here than from the coordinator itself: what only takes time is NOT_ENOUGH_REPLICAS, which all of
-/// them try again, without asking for metadata.
+/// Producers expect different codes here than from the coordinator. Transient errors become
+/// NOT_ENOUGH_REPLICAS, which every producer retries without refreshing its metadata.
 fn transaction_code(refusal: TransactionError, version: i16) -> ErrorCode {
     match refusal {
         TransactionError::InvalidRequest => ErrorCode::InvalidRequest,

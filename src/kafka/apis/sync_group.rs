@@ -8,10 +8,10 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 use crate::kafka::{ErrorCode, codec};
 
-/// First version that must name type and name of the protocol.
+/// The first version that requires the protocol type and name.
 const PROTOCOL_FROM: i16 = 5;
 
-/// Answers a SyncGroup request, mostly when the leader has sent its own.
+/// The response is usually delayed until the leader has sent the assignment.
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: SyncGroupRequest = request.decode()?;
     let version = request.version;

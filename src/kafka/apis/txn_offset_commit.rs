@@ -1,7 +1,7 @@
 //! TxnOffsetCommit (28), versions 0-6. KIP-98, KIP-320, KIP-447, KIP-482, KIP-848, KIP-890.
 //!
-//! From version 5 on the commit itself makes the group part of the transaction; version 6 names topics by id. Answers stand in
-//! the order of the request; Kafka puts what does not exist first.
+//! From version 5, the commit adds the group to the transaction implicitly. Version 6 identifies
+//! topics by id. Results are in request order; Kafka puts unknown partitions first.
 
 use kafka_protocol::messages::TxnOffsetCommitResponse;
 
@@ -20,10 +20,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let asked = take_out_unknown(&mut commit, &request.session.metadata());
     let group = commit.request.group_id.clone();
     if commit.request.topics.is_empty() {
-        // Neither the group nor the producer is looked at.
+        // With nothing to commit, neither the group nor the producer is validated.
         return Ok(txn_offsets::encode(&response(&asked, || 0), version).into());
     }
-
     let command = GroupCommand::CommitInTransaction(groups::call(&request, commit.request));
     let committed = groups::send(&request.session, &group, command);
     Ok(Outcome::Later(Box::pin(async move {
@@ -35,7 +34,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     })))
 }
 
-/// What the request asked for. What exists of it stays in the request, named by name.
+/// Removes unknown partitions from the request and sets the names of the remaining topics. Returns
+/// all requested topics.
 fn take_out_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Vec<AskedTopic> {
     let mut all = Vec::with_capacity(commit.request.topics.len());
     let mut ids = commit.topic_ids.iter();
@@ -56,7 +56,7 @@ fn take_out_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Ve
     all
 }
 
-/// The coordinator answers what it was asked, in that order.
+/// Merges the coordinator's results, which are in command order, with the rejected partitions.
 fn merged(asked: &[AskedTopic], committed: &TxnOffsetCommitResponse) -> Committed {
     let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
     let mut next = || codes.next().map(|partition| partition.error_code);

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (27), versions 1-2. KIP-98, KIP-664, KIP-890.
 //!
-//! Between brokers, and from tools that end transactions which hang: the coordinator is not asked and not told. Deviation: there is
-//! one result for each marker; Kafka has one for each producer.
+//! Sent by brokers, and by tools that abort hanging transactions. The transaction coordinator is
+//! not involved. Deviation: there is one result per marker; Kafka has one per producer.
 
 use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
@@ -25,7 +25,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let topics = &mut marker.topics;
         duplicates::merge_topics(topics, |t| t.name.clone(), |t| &mut t.partition_indexes, |i| *i);
     }
-    // Kafka's answer does not name them.
+    // Kafka omits markers without partitions from the response.
     markers.retain(|marker| marker.marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
     let written = request.session.write_txn_markers(markers.iter().map(asked).collect());
     Ok(Outcome::Serial(Box::pin(
@@ -48,7 +48,7 @@ fn asked(marker: &WritableMarker) -> WriteMarker {
     }
 }
 
-/// Partitions whose topic has a name that a topic may have; the others are unknown.
+/// The partitions whose topic name is valid. The others are reported as unknown.
 fn partitions(marker: &WritableTxnMarker) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for topic in &marker.topics {

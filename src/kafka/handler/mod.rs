@@ -1,4 +1,7 @@
-//! The two-phase contract between a connection and a handler.
+//! The contract between a connection and a handler.
+//!
+//! A request has two phases: its effect on the broker, and its response. Effects happen in request
+//! order. A response may be completed later, while the connection processes further requests.
 
 mod compat;
 
@@ -14,12 +17,13 @@ use crate::broker::session::{Caller, ListenerId};
 use crate::broker::{AnswerPermit, Step};
 use crate::log::Slice;
 
-/// The other end of a connection.
+/// The client's end of a connection.
 #[derive(Debug)]
 pub struct Peer {
-    /// Its address.
+    /// The client's address.
     pub address: SocketAddr,
-    /// Index into the settings' listeners of the one it came in on: Metadata answers with that one's advertised address.
+    /// The index in the `listeners` setting of the listener that accepted the connection. It
+    /// selects the advertised address in responses.
     pub listener: usize,
 }
 
@@ -29,12 +33,13 @@ impl From<&Peer> for Caller {
     }
 }
 
-/// The encoded body of a response (no frame length, no header): inline bytes with slices of logs in between.
+/// An encoded response body, without frame length or header: inline bytes interleaved with log
+/// slices.
 #[derive(Debug, Default)]
 pub struct Response {
-    /// In order. Nearly every response is one run of inline bytes.
+    /// The parts in wire order. Almost every response has a single inline part.
     pub parts: SmallVec<[ResponsePart; 1]>,
-    /// Of a long answer: covers its inline bytes until the peer has them.
+    /// For a large response, the permit for its inline bytes. It is held until they are sent.
     pub memory: Option<AnswerPermit>,
 }
 
@@ -45,23 +50,23 @@ impl From<BytesMut> for Response {
 }
 
 impl Response {
-    /// Bytes of the body.
+    /// The length of the body in bytes.
     pub fn len(&self) -> usize {
         self.parts.iter().map(ResponsePart::len).sum()
     }
 
-    /// True if the body has no bytes.
+    /// Whether the body is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The same response with `permit`, resized to its inline bytes.
+    /// Attaches `permit`, resized to the inline bytes of the response.
     pub(super) fn covered_by(self, mut permit: AnswerPermit) -> Self {
         permit.resize(self.uncovered_len());
         Self { memory: Some(permit), ..self }
     }
 
-    /// Bytes that it holds in memory of its own and no permit covers.
+    /// The inline bytes that no permit accounts for.
     pub fn uncovered_len(&self) -> usize {
         let inline = |part: &ResponsePart| match part {
             ResponsePart::Inline(bytes) => bytes.len(),
@@ -71,17 +76,17 @@ impl Response {
     }
 }
 
-/// A run of a response body.
+/// A contiguous part of a response body.
 #[derive(Debug)]
 pub enum ResponsePart {
     /// Encoded fields.
     Inline(BytesMut),
-    /// Records straight from a log.
+    /// Record batches that are sent directly from a log.
     Records(Slice),
 }
 
 impl ResponsePart {
-    /// Bytes of this run.
+    /// The length of the part in bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Inline(bytes) => bytes.len(),
@@ -89,42 +94,43 @@ impl ResponsePart {
         }
     }
 
-    /// True if it has no bytes.
+    /// Whether the part is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// A reply that is still to come. It is polled once those before it have left, and not earlier.
+/// A pending response. It is not polled until all earlier responses of the connection have been
+/// queued for sending.
 pub type Pending = Pin<Box<dyn Future<Output = Result<Response, Disconnect>> + Send>>;
 
-/// An effect that has not happened yet; it ends in what the handler would have returned otherwise, so that the reply may
-/// still be pending (for a sync) when the connection goes on.
+/// An effect that has not happened yet. It yields the handler's outcome, so the response can still
+/// be pending (on an fsync, for example) when the connection continues.
 pub type Effect = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// What a handler returns. In every case but `Serial` the effect on the broker has happened already, so the connection goes
-/// on with the next request while the reply is pending.
+/// The result of a handler. Except for `Serial`, the effect on the broker has already happened, so
+/// the connection starts the next request even if the response is pending.
 pub enum Outcome {
-    /// The reply is here.
+    /// The response is complete.
     Ready(Response),
-    /// The effect has happened; the reply comes later (durability, long poll).
+    /// The effect has happened, and the response is pending (on durability or a long poll).
     Later(Pending),
-    /// The effect happens while the future runs: the connection starts no other request until it is done, then goes on
-    /// with the outcome that it yields.
+    /// The effect happens while the future runs. The connection starts no other request until the
+    /// future completes, then continues with the outcome that it yields.
     Serial(Effect),
-    /// acks=0: nothing is sent.
+    /// No response is sent (Produce with acks=0).
     NoReply,
-    /// The connection is closed without an answer, as Kafka does for a malformed body.
+    /// The connection is closed without a response, as Kafka does for a malformed request.
     Close(Disconnect),
 }
 
-/// Why a connection is closed without an answer; the text goes to the log.
+/// The reason for closing a connection without a response. The text is logged.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Disconnect(pub String);
 
 impl Outcome {
-    /// `Serial` with an effect that yields the reply itself.
+    /// A `Serial` outcome whose effect yields the response.
     pub fn serial<F>(reply: F) -> Self
     where
         F: Future<Output = Result<Response, Disconnect>> + Send + 'static,
@@ -132,8 +138,9 @@ impl Outcome {
         Self::Serial(Box::pin(async move { reply.await.into() }))
     }
 
-    /// The outcome of a question that changes nothing, asked once the replies to earlier requests have left. A fetch among them may
-    /// have waited and told of records; an answer from before that would take the client back behind what it knows.
+    /// Runs a read-only `query` only after the responses to earlier requests. An earlier delayed
+    /// fetch may return new records, and a result computed before it would appear to move the log
+    /// backwards.
     pub fn in_turn<T, E>(ask: impl FnOnce() -> Step<T> + Send + 'static, encode: E) -> Self
     where
         T: Send + 'static,
@@ -142,7 +149,7 @@ impl Outcome {
         Self::Later(Box::pin(async move { encode(ask().finish().await) }))
     }
 
-    /// The outcome of a use case: `encode` makes the reply once the result is there.
+    /// Converts a broker operation into an outcome. `encode` builds the response from its result.
     pub fn of_step<T, E>(step: Step<T>, encode: E) -> Self
     where
         T: Send + 'static,

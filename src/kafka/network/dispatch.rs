@@ -1,4 +1,5 @@
-//! From a frame to its handler: header, table row, admission.
+//! Dispatching a request frame: parses the header, finds the API and passes the request to
+//! admission.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,46 +16,45 @@ use crate::kafka::handler::{Disconnect, Outcome, Peer};
 use crate::kafka::request::RequestContext;
 use crate::types::wire::Malformed;
 
-/// The table of APIs.
+/// Looks up an API key. Tests substitute their own table.
 pub type FindApi = fn(i16) -> Option<Route>;
 
 /// A request whose handler has returned.
 #[derive(Debug)]
 pub struct Started {
-    /// Its row, if there is one.
+    /// `None` if the header is malformed or the API or version is unsupported.
     pub api: Option<&'static Api>,
-    /// That the request is in, of its API; -1 if there is no row.
+    /// The API version of the request; -1 if `api` is `None`.
     pub version: i16,
-    /// What goes before the response.
     pub head: ResponseHead,
-    /// When the handler was called, on the monotonic clock.
+    /// When dispatch began, on the monotonic clock.
     pub read_at: Duration,
-    /// What the handler said.
     pub outcome: Outcome,
-    /// Memory that the request holds outside the budget until it is answered.
+    /// Memory that the request holds outside the budget until its response is sent.
     pub uncounted_bytes: usize,
 }
 
-/// Starts the requests of one connection.
+/// Starts the requests of one connection, and owns the connection's session.
 #[derive(Debug)]
 pub struct Dispatch {
     session: Session,
     find: FindApi,
     decoded_requests: Arc<ByteBudget>,
-    /// The client id of the last request, as on the wire and as text: it hardly ever changes within a connection.
+    /// The previous request's client id, as raw bytes and as text. It rarely changes on a
+    /// connection.
     client_id: (Vec<u8>, Arc<str>),
 }
 
 impl Dispatch {
-    /// For requests of `peer`.
+    /// Opens an anonymous session for `peer`.
     pub fn new(broker: Arc<Broker>, peer: Arc<Peer>, find: FindApi) -> Self {
         let session = Session::new(broker, (&*peer).into());
         let decoded_requests = session.memory_pool(Pool::DecodedRequests);
         Self { session, find, decoded_requests, client_id: (Vec::new(), Arc::from("")) }
     }
 
-    /// Finds the row of a request, checks the body and calls the handler. What Kafka answers by closing the connection is
-    /// `Outcome::Close`.
+    /// Finds the API of a request, validates the body and calls the handler. Where Kafka closes the
+    /// connection, the outcome is `Outcome::Close`.
     pub fn start(&mut self, frame: Bytes) -> Started {
         let read_at = self.session.clock().monotonic();
         let head = match RequestHead::parse(&frame) {
@@ -62,7 +62,7 @@ impl Dispatch {
             Err(malformed) => return refused(read_at, format!("malformed header: {malformed}")),
         };
         let Some(route) = (self.find)(head.key) else {
-            return refused(read_at, format!("API key {} is not served", head.key));
+            return refused(read_at, format!("unsupported API key {}", head.key));
         };
         let api = route.api;
         let response_head = ResponseHead {
@@ -73,10 +73,10 @@ impl Dispatch {
         let Admitted { outcome, uncounted_bytes } = if api.versions.contains(&version) {
             self.call(route, version, frame)
         } else if api.key == API_VERSIONS {
-            // The one API that answers for versions that it does not know (KIP-511).
+            // Only ApiVersions responds to an unsupported version (KIP-511).
             Admitted { outcome: api_table::unsupported_api_versions(), uncounted_bytes: 0 }
         } else {
-            return refused(read_at, format!("{} v{version} is not served", api.name));
+            return refused(read_at, format!("unsupported version {version} of {}", api.name));
         };
         Started { api: Some(api), version, head: response_head, read_at, outcome, uncounted_bytes }
     }
@@ -109,7 +109,7 @@ impl Dispatch {
         })
     }
 
-    /// The client id as shared text. Bytes that are not UTF-8 are replaced, as Kafka's decoder does.
+    /// Returns the client id as shared text. Invalid UTF-8 is replaced, as in Kafka's decoder.
     fn client_id(&mut self, bytes: &[u8]) -> Arc<str> {
         if self.client_id.0 != bytes {
             self.client_id = (bytes.to_vec(), String::from_utf8_lossy(bytes).into());

@@ -1,8 +1,9 @@
-//! Admin answers that are worked out on the blocking pool: changes that wait for the metadata log, and reads of more than a
-//! bounded number of partitions. They take turns, and memory for their answers out of the byte budget, so that a thousand
-//! clients that ask for everything cost the memory of a few.
+//! Admin responses that are computed on the blocking pool: changes that wait for the metadata log,
+//! and reads of many partitions.
 //!
-//! `bytes` is about what an answer takes while it is built; what it takes then is counted instead.
+//! Each needs an admin permit and reserves response memory, so a thousand clients that request
+//! everything use the memory of only a few. `bytes` is an estimate of the memory needed to build
+//! the response. Once it is built, the reservation is resized to its actual size.
 
 use kafka_protocol::protocol::Encodable;
 
@@ -12,16 +13,17 @@ use crate::env;
 use crate::kafka::codec;
 use crate::kafka::handler::{Disconnect, Outcome, Response};
 
-/// What a generated message takes for each byte of the request that it answers element by element: its structs are larger
-/// than what they say.
+/// Response memory per request byte when the response mirrors the request. The generated structs
+/// are larger than their encoding.
 const MESSAGE_BYTES_PER_REQUEST_BYTE: usize = 8;
 
-/// What answering a request of `len` bytes takes where the answer has an element for each of the request.
+/// Estimates the memory of a response with one element for each element of a request of `len`
+/// bytes.
 pub fn bytes_like(len: usize) -> usize {
     len.saturating_mul(MESSAGE_BYTES_PER_REQUEST_BYTE)
 }
 
-/// A change: the connection starts no other request until it is made and answered.
+/// Runs a change. The connection starts no other request until the response is built.
 pub fn serial<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
@@ -29,7 +31,7 @@ where
     Outcome::serial(in_turn(session, bytes, work))
 }
 
-/// A long read without an effect: the connection goes on meanwhile.
+/// Runs a long read without side effects. The connection continues with other requests meanwhile.
 pub fn later<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
@@ -37,7 +39,7 @@ where
     Outcome::Later(Box::pin(in_turn(session, bytes, work)))
 }
 
-/// As [`serial`], for work that makes a message.
+/// Like [`serial`], for work that returns a message to encode.
 pub fn serial_reply<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
 where
     M: Encodable,
@@ -46,7 +48,7 @@ where
     serial(session, bytes, move |session| codec::encode(&work(session), version))
 }
 
-/// As [`later`], for work that makes a message.
+/// Like [`later`], for work that returns a message to encode.
 pub fn later_reply<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
 where
     M: Encodable,
@@ -59,21 +61,21 @@ async fn in_turn<F>(session: Session, bytes: usize, work: F) -> Result<Response,
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
-    // Memory first: whoever waits for it holds no turn.
+    // Reserve memory first, so that a request never holds an admin permit while it waits for
+    // memory.
     let Some(memory) = session.response_memory().take(bytes).await else {
         return Err(oversized::out_of_memory(bytes));
     };
     let turn = session.admin_permit().await;
     let reply = env::spawn_blocking(move || {
-        // Both are held by the work and not by its waiter: a connection that goes away leaves the work running.
+        // The job owns both permits, because it keeps running if the connection is closed.
         let _turn = turn;
         work(&session).map(|response| response.covered_by(memory))
     });
     match reply.await {
         Ok(reply) => reply,
-        // The panic has been reported where it happened; the peer must not wait for an answer that never comes.
-        Err(_) => {
-            Err(Disconnect("the request could not be answered: its handler failed".to_owned()))
-        }
+        // The panic has already been logged. Close the connection so that the client does not wait
+        // forever.
+        Err(_) => Err(Disconnect("the request handler panicked".to_owned())),
     }
 }

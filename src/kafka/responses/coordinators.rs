@@ -1,4 +1,4 @@
-//! What handlers that ask a coordinator share: the answer that is still to come, and which code says that there is none.
+//! Responses that wait for a coordinator: their error codes and their memory.
 
 use std::future::Future;
 
@@ -11,11 +11,12 @@ use crate::coordinator::runtime::CallError;
 use crate::kafka::handler::{Disconnect, Outcome, Pending};
 use crate::kafka::{ErrorCode, codec};
 
-/// An answer that is still to come, or the code of why there is none.
+/// A coordinator's pending result, or the error code that replaces it.
 pub type Asked<A> = BoxFuture<Result<A, ErrorCode>>;
 
-/// Which code tells that a shard has not answered. COORDINATOR_LOAD_IN_PROGRESS is not among them: commands wait while a shard
-/// is read, and the Java client takes that code in a Heartbeat for the end.
+/// The error code for a coordinator shard that did not respond. COORDINATOR_LOAD_IN_PROGRESS is
+/// never used: commands wait while a shard loads, and the Java client treats that code as fatal in
+/// a Heartbeat response.
 pub const fn code(error: &CoordinatorError) -> ErrorCode {
     match error {
         CoordinatorError::NoTopic { .. }
@@ -26,11 +27,11 @@ pub const fn code(error: &CoordinatorError) -> ErrorCode {
     }
 }
 
-/// What an answer takes for each byte of the state that it tells: the message and, while it is encoded, its bytes.
+/// Response memory per byte of reported state: one for the message and one for its encoding.
 const BYTES_PER_STATE_BYTE: usize = 2;
 
-/// The outcome of a question that may be answered with much of what shards know, about `state_bytes` of it. Memory for the answer
-/// is taken before they are asked: at once if it is there, else the connection starts no other request until it is.
+/// Responds with up to about `state_bytes` of coordinator state. The response memory is reserved
+/// before `send` is called. If that has to wait, the connection starts no other request meanwhile.
 pub fn later_long<M, A>(
     session: &Session,
     version: i16,
@@ -48,11 +49,11 @@ where
     })
 }
 
-/// Responses that may take more memory than this are built on the blocking pool.
+/// A response that reserves more memory than this is built on the blocking pool.
 const INLINE_BYTES_MAX: usize = 1 << 20;
 
-/// Calls `start` once `bytes` have been taken for its response: at once if they are there, else the
-/// connection starts no other request until they are.
+/// Calls `start` once `bytes` are reserved for its response. If that has to wait, the connection
+/// starts no other request meanwhile.
 pub(crate) fn with_memory(
     session: &Session,
     bytes: usize,
@@ -70,8 +71,9 @@ pub(crate) fn with_memory(
     if bytes > INLINE_BYTES_MAX { offload::outcome(outcome) } else { outcome }
 }
 
-/// As [`later`], for an answer whose length only the shard knows: `len` tells it from the message, whose long parts are those of the
-/// shard's state. Memory for the encoded form is taken before there is one.
+/// Like [`later`], for a response whose size is known only once the coordinator has produced it.
+/// `len` estimates the size from the message, whose large fields share the coordinator's state.
+/// Memory is reserved before the message is encoded.
 pub fn later_covered<M: Encodable + Send + 'static>(
     session: &Session,
     version: i16,
@@ -100,7 +102,7 @@ fn covered<M: Encodable>(
 ) -> Pending {
     Box::pin(async move {
         let response = response.await;
-        // The last resort: handlers and coordinators refuse with an error code before this.
+        // A last resort: handlers and coordinators normally return an error code before this point.
         let bytes = response.compute_size(version).unwrap_or(0);
         if bytes > session.response_memory().response_bytes_max() {
             return Err(Disconnect(format!("{bytes} bytes: {}", oversized::MESSAGE)));
@@ -109,7 +111,7 @@ fn covered<M: Encodable>(
     })
 }
 
-/// The outcome of a request whose effect waits in the queue of a shard.
+/// Responds once a command that is already in a coordinator's queue has completed.
 pub fn later<M: Encodable>(
     version: i16,
     response: impl Future<Output = M> + Send + 'static,

@@ -1,8 +1,9 @@
-//! Responses that are one list with an entry for each group or transaction of the request.
+//! Responses that consist of one list, with an entry for each group or transaction in the request.
 //!
-//! Memory is taken before any coordinator is asked. Coordinators are asked a few entries ahead, and
-//! each reply is encoded and dropped as it comes, so the response exists once, in its encoded form.
-//! From the entry on that would make it too large, entries get [`oversized::CODE`].
+//! Memory is reserved before any command is sent to a coordinator. A window of commands is kept in
+//! flight, and each result is encoded and dropped as it arrives, so only the encoded response is
+//! held. The first entry that would make the response too large, and all later ones, get
+//! [`oversized::CODE`].
 
 use std::collections::VecDeque;
 
@@ -16,28 +17,28 @@ use crate::kafka::codec::lift::Element;
 use crate::kafka::handler::{Disconnect, Outcome, Response, ResponsePart};
 use crate::types::wire::Writer;
 
-/// A row of an entry (a partition) in a coordinator's reply, and encoded.
+/// The size of one row (a partition) of an entry: in the coordinator's result, and encoded.
 pub(crate) const ROW_BYTES: usize = 128;
 const ENCODED_ROW_BYTES: usize = 24;
 
-/// An encoded entry without rows and state.
+/// The size of an encoded entry, excluding its rows and coordinator state.
 const ENCODED_ENTRY_BYTES: usize = 64;
 
-/// Most entries whose replies are outstanding.
+/// The maximum number of commands in flight.
 const WINDOW_ENTRIES_MAX: usize = 64;
 
-/// Outstanding replies may take one byte in so many of the pool of responses, but for a single one.
+/// Results in flight may use 1/N of the response pool. A single result may exceed this.
 const WINDOW_SHARE: usize = 4;
 
-/// The response is kept in pieces of about this size, so that no buffer is copied as it grows.
+/// The response is built in chunks of about this size, so that no buffer is copied as it grows.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// An upper bound of the reply to one entry.
+/// An upper bound on the size of the coordinator's result for one entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EntrySize {
-    /// The coordinator's state that it may show.
+    /// The coordinator state that the result can include.
     pub(crate) state_bytes: usize,
-    /// Rows that it has whatever the state is.
+    /// The rows that the result has regardless of that state.
     pub(crate) rows: usize,
 }
 
@@ -47,23 +48,23 @@ impl EntrySize {
     }
 }
 
-/// One API's way from an entry of the request to an entry of the response.
+/// How one API turns an entry of the request into an entry of the response.
 pub(crate) trait Entries: Send + 'static {
-    /// For the log.
+    /// The API name, for log messages.
     const API: &'static str;
-    /// First version with compact lengths and tags.
+    /// The first version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: i16;
     type Asked: Send + 'static;
     type Entry: Encodable + Send + 'static;
 
     fn size(&self, session: &Session, asked: &Self::Asked) -> EntrySize;
-    /// The command is in its coordinator's queue when this returns.
+    /// Must queue the command at its coordinator before returning.
     fn ask(&self, session: &Session, asked: &Self::Asked) -> BoxFuture<Self::Entry>;
-    /// The entry with [`oversized::CODE`].
+    /// Builds an entry with the error [`oversized::CODE`].
     fn refuse(&self, asked: Self::Asked) -> Self::Entry;
 }
 
-/// The outcome of a request for `asked`, which has no repeats.
+/// Responds with an entry for each of `keys`, which must be free of duplicates.
 pub(crate) fn respond<E: Entries>(
     session: &Session,
     version: i16,
@@ -84,7 +85,7 @@ pub(crate) fn respond<E: Entries>(
     };
     coordinators::with_memory(session, bytes, move |memory| {
         list.fill_window();
-        // Later requests of the connection must not overtake entries that are still to be asked.
+        // Later requests on the connection must not overtake commands that have not been sent yet.
         if list.unasked.is_empty() {
             Outcome::Later(Box::pin(list.encode(memory)))
         } else {
@@ -93,7 +94,7 @@ pub(crate) fn respond<E: Entries>(
     })
 }
 
-/// The encoded response and the replies that are outstanding at a time.
+/// The memory for the encoded response plus the results that are in flight at one time.
 fn memory_bytes(
     session: &Session,
     sizes: impl Iterator<Item = EntrySize>,
@@ -140,7 +141,7 @@ impl<E: Entries> List<E> {
         let mut pieces = Pieces::begin(version, flexible, self.window.len() + self.unasked.len());
         while let Some((_, asked, reply)) = self.window.pop_front() {
             let entry = reply.await;
-            // An entry that cannot be sized cannot be encoded either, which says why.
+            // If the size cannot be computed, encoding fails below and reports the cause.
             let len = entry.compute_size(version).unwrap_or(0);
             if oversized::refuses(&self.session, E::API, pieces.len + len) {
                 pieces.put(&self.entries.refuse(asked), 0)?;
@@ -159,7 +160,7 @@ impl<E: Entries> List<E> {
     }
 }
 
-/// A response while it is encoded.
+/// A partly encoded response.
 struct Pieces {
     version: i16,
     response: Response,
@@ -168,7 +169,8 @@ struct Pieces {
 }
 
 impl Pieces {
-    /// Begins with the throttle time, which only version 0 of DescribeGroups lacks, and the count.
+    /// Starts with the throttle time, which only DescribeGroups v0 lacks, and the number of
+    /// entries.
     fn begin(version: i16, flexible: bool, entries: usize) -> Self {
         let mut head = Writer::new(ENCODED_ENTRY_BYTES, flexible);
         if flexible || version > 0 {
@@ -181,7 +183,7 @@ impl Pieces {
     /// Appends an entry of about `len` bytes.
     fn put(&mut self, entry: &impl Element, len: usize) -> Result<(), Disconnect> {
         if self.last.len() + len > PIECE_BYTES {
-            // One byte more for the tags at the end.
+            // One extra byte for the trailing tagged fields.
             let full = std::mem::replace(&mut self.last, BytesMut::with_capacity(len + 1));
             self.response.parts.push(ResponsePart::Inline(full));
         }

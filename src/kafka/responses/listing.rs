@@ -1,7 +1,9 @@
-//! Responses that list what all shards of a coordinator know: ListGroups and ListTransactions.
+//! Responses that list the contents of all shards of a coordinator: ListGroups and
+//! ListTransactions.
 //!
-//! There may be millions of rows. The shards are visited twice: to add up the size, which is then
-//! admitted, and to encode each row straight into the response. No other copy of the list exists.
+//! There can be millions of rows, so the shards are visited twice. The first pass computes the
+//! size, which is then reserved. The second encodes each row directly into the response. No other
+//! copy of the list is made.
 
 use std::sync::Arc;
 
@@ -19,13 +21,13 @@ use crate::types::wire::Writer;
 /// The longest encoding of an array length.
 const LENGTH_BYTES_MAX: usize = 5;
 
-/// A request for a list. The list is the last field of its response.
+/// A list request. The list must be the last field of its response.
 pub(crate) trait Listing: Send + Sync + 'static {
     type Machine: Coordinated;
     type Row: Encodable;
     type Message: Encodable;
 
-    /// The name of the API, for the log.
+    /// The API name, for log messages.
     const API: &'static str;
     /// The first version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: i16;
@@ -41,7 +43,7 @@ pub(crate) trait Listing: Send + Sync + 'static {
     fn empty(&self, error: Option<ErrorCode>) -> Self::Message;
 }
 
-/// The rows of the shards visited so far; without a buffer they are only measured.
+/// The rows of the shards visited so far. Without a buffer, the rows are only measured.
 #[derive(Default)]
 struct Rows {
     buffer: Option<BytesMut>,
@@ -50,7 +52,6 @@ struct Rows {
     error: Option<ErrorCode>,
 }
 
-/// The outcome of a request for a list.
 pub(crate) async fn respond<L: Listing>(session: Session, version: i16, listing: L) -> Outcome {
     let response = build(&session, version, Arc::new(listing)).await;
     Outcome::Later(Box::pin(std::future::ready(response)))
@@ -78,7 +79,7 @@ async fn build<L: Listing>(
         .encode(&mut empty, version)
         .map_err(|error| Disconnect(error.to_string()))?;
     let head_room = empty.len() + LENGTH_BYTES_MAX;
-    // The slack is for rows that were added since they were measured.
+    // The slack leaves space for rows that were added after the first pass.
     let mut buffer = BytesMut::with_capacity(head_room + measured.bytes + measured.bytes / 64 + 1);
     buffer.resize(head_room, 0);
     let Rows { buffer, count, error, .. } = visit(session, version, &listing, Some(buffer)).await;
@@ -90,7 +91,7 @@ async fn build<L: Listing>(
     Ok(Response::from(body).covered_by(memory))
 }
 
-/// Puts the fields of `empty` around the rows, which follow the room that was left for them.
+/// Writes the fields of the `empty` response around the rows, using the space reserved before them.
 fn framed(mut buffer: BytesMut, count: usize, empty: &[u8], is_flexible: bool) -> BytesMut {
     let (empty_list_bytes, tag_bytes) = if is_flexible { (1, 1) } else { (4, 0) };
     let (fields, tags) = empty.split_at(empty.len() - tag_bytes);
@@ -131,7 +132,8 @@ async fn visit<L: Listing>(
     rows
 }
 
-/// A shard that this node has lost has no rows here; any other failure is that of the whole request.
+/// A shard that this broker no longer coordinates contributes no rows. Any other error fails the
+/// whole request.
 fn failure(code: ErrorCode) -> Option<ErrorCode> {
     (code != ErrorCode::NotCoordinator).then_some(code)
 }

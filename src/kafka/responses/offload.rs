@@ -1,7 +1,8 @@
-//! Running a handler, and everything that it leaves to be done later, on the blocking pool.
+//! Running a handler and its deferred work on the blocking pool.
 //!
-//! The futures of an [`Outcome`] build and encode the response when they are polled. So that this
-//! holds no async thread, each poll is a job of the blocking pool; between polls no thread is held.
+//! The futures of an [`Outcome`] build and encode the response when they are polled. To keep that
+//! off the async threads, each poll runs as a job on the blocking pool. No thread is held between
+//! polls.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,7 +19,7 @@ pub(crate) async fn handle(handler: impl FnOnce() -> Outcome + Send + 'static) -
     outcome(off_thread(handler).await)
 }
 
-/// The same outcome, with its futures polled on the blocking pool.
+/// Wraps an outcome so that its futures are polled on the blocking pool.
 pub(crate) fn outcome(inline: Outcome) -> Outcome {
     match inline {
         Outcome::Later(pending) => Outcome::Later(Box::pin(drive(pending))),
@@ -29,7 +30,7 @@ pub(crate) fn outcome(inline: Outcome) -> Outcome {
     }
 }
 
-/// Completes with the output of `future`, which is polled on the blocking pool only.
+/// Runs `future` to completion, polling it only on the blocking pool.
 pub(crate) async fn drive<T: Send + 'static>(
     mut future: Pin<Box<dyn Future<Output = T> + Send>>,
 ) -> T {
@@ -45,7 +46,7 @@ pub(crate) async fn drive<T: Send + 'static>(
             Ok(output) => return output,
             Err(pending) => future = pending,
         }
-        // A wake-up during the poll is stored.
+        // `Notify` stores a wake-up that arrived during the poll.
         woken.0.notified().await;
     }
 }

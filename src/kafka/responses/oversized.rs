@@ -1,38 +1,41 @@
-//! Responses that can never fit in memory: one limit, one error code, one log line.
+//! Rejecting responses that can never fit in the memory budget.
 
 use kafka_protocol::protocol::Encodable;
 
 use crate::broker::session::Session;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, codec};
 
-/// What a client gets instead. Clients do not retry it, and a retry would not help.
+/// The error code that replaces the response. Clients do not retry it, and a retry would not help.
 pub(crate) const CODE: ErrorCode = ErrorCode::PolicyViolation;
 
-/// For the versions that have a message beside the code.
+/// The error message, for versions that have one.
 pub(crate) const MESSAGE: &str = "The response would be too large for the broker's memory \
-    (highwater.memory.bytes); ask for less in one request.";
+    (highwater.memory.bytes); request less data at a time.";
 
-/// True if a response of `bytes` to `api` must not be built. The refusal is logged.
+/// Returns true, and logs a rate-limited warning, if a response of `bytes` is too large to build.
 pub(crate) fn refuses(session: &Session, api: &str, bytes: usize) -> bool {
     exceeds(session, api, bytes, session.response_memory().response_bytes_max())
 }
 
-/// As [`refuses`], for an API with a lower limit of its own.
+/// Like [`too_large`], for an API with a lower limit of its own.
 pub(crate) fn exceeds(session: &Session, api: &str, bytes: usize, limit: usize) -> bool {
     if bytes > limit
         && session.response_memory().refusal_warning.is_due(session.clock().monotonic().as_secs())
     {
         tracing::warn!(
                    api,
-        caller = %session.caller(), bytes, limit, "response is too large for the memory budget and is refused with POLICY_VIOLATION; \
-                    ask for less in one request or raise highwater.memory.bytes"
+        caller = %session.caller(),
+            bytes,
+            limit,
+            "rejecting a request with POLICY_VIOLATION: its response exceeds the memory budget; \
+                    request less data at a time or raise highwater.memory.bytes"
                );
     }
     bytes > limit
 }
 
-/// The refusal of a whole request, which `message` makes from the number of [`CODE`]. A version
-/// that has no place for the code closes the connection: an empty response would be a wrong one.
+/// Fails a whole request with the response that `message` builds from [`CODE`]. If the version has
+/// no field for the code, the connection is closed, because an empty response would be wrong.
 pub(crate) fn reply<M: Encodable>(
     has_code: bool,
     version: i16,

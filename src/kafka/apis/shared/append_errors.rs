@@ -1,10 +1,9 @@
-//! Error codes of the APIs that append to a partition: Produce, WriteTxnMarkers.
+//! Error codes for the APIs that append to a partition: Produce and WriteTxnMarkers.
 
 use crate::broker::PartitionAppendError;
 use crate::kafka::ErrorCode;
 use crate::log::AppendError;
 
-/// The code of a refused append.
 pub fn code(error: &PartitionAppendError) -> ErrorCode {
     match error {
         PartitionAppendError::Retired => ErrorCode::UnknownTopicOrPartition,

@@ -1,4 +1,5 @@
-//! What AlterConfigs and IncrementalAlterConfigs share: resource types, error codes, order of answers.
+//! The common part of AlterConfigs and IncrementalAlterConfigs: resource types, error codes and the
+//! order of results.
 
 use std::collections::HashSet;
 
@@ -10,14 +11,14 @@ use crate::broker::session::Session;
 use crate::broker::topics::Mode;
 use crate::kafka::ErrorCode;
 
-/// One resource of a request.
+/// One resource of the request.
 pub(crate) struct Asked {
     pub(crate) resource_type: i8,
     pub(crate) name: String,
     pub(crate) change: KeyChange,
 }
 
-/// One resource of the answer.
+/// One resource of the response.
 pub(crate) struct Told {
     pub(crate) resource_type: i8,
     pub(crate) name: String,
@@ -29,7 +30,7 @@ pub(crate) fn mode(validate_only: bool) -> Mode {
     if validate_only { Mode::ValidateOnly } else { Mode::Apply }
 }
 
-/// Makes the changes; the answers stand in the order of the request. Blocks.
+/// Applies the changes and returns the results in request order. Blocks.
 pub(crate) fn make(session: &Session, asked: Vec<Asked>, mode: Mode) -> Vec<Told> {
     let heads: Vec<(i8, String)> =
         asked.iter().map(|a| (a.resource_type, a.name.clone())).collect();
@@ -51,7 +52,7 @@ pub(crate) fn make(session: &Session, asked: Vec<Asked>, mode: Mode) -> Vec<Told
     heads.iter().cloned().map(&mut tell).collect()
 }
 
-/// `None` for a resource of a type that there is not.
+/// `None` for an unknown resource type.
 fn change_of(asked: Asked) -> Option<ResourceChange> {
     let kind = ResourceType::from_code(asked.resource_type)?;
     Some(ResourceChange { resource: ResourceName { kind, name: asked.name }, change: asked.change })

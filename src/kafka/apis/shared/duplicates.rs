@@ -1,9 +1,10 @@
-//! What a request names twice is answered once, in the place where it is named first.
+//! Removing duplicates from a request. An item that occurs twice gets one result, at the position
+//! of its first occurrence.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 
-/// Keeps the first of the items with the same key.
+/// Keeps only the first item for each key.
 pub(crate) fn remove<T, K: Eq + Hash>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
     if items.len() > 1 {
         let mut seen = HashSet::new();
@@ -11,7 +12,7 @@ pub(crate) fn remove<T, K: Eq + Hash>(items: &mut Vec<T>, key: impl Fn(&T) -> K)
     }
 }
 
-/// Joins the items with the same key: `join` adds a later one to the first.
+/// Merges items with equal keys: `join` folds each later item into the first.
 pub(crate) fn merge<T, K: Eq + Hash>(
     items: &mut Vec<T>,
     key: impl Fn(&T) -> K,
@@ -30,7 +31,8 @@ pub(crate) fn merge<T, K: Eq + Hash>(
     }
 }
 
-/// Leaves each topic once, with each of its partitions once: the last entry for it counts.
+/// Merges duplicate topics, and duplicate partitions within them. The last entry for a partition
+/// wins.
 pub(crate) fn merge_topics<T, P, K: Eq + Hash, Q: Eq + Hash>(
     topics: &mut Vec<T>,
     topic_key: impl Fn(&T) -> K,

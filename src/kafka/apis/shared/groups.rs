@@ -1,4 +1,4 @@
-//! What the handlers of the group APIs share: the way to the shard of a group and back.
+//! Sending the requests of the group APIs to the group coordinator.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::kafka::ErrorCode;
 use crate::kafka::request::RequestContext;
 use crate::kafka::responses::coordinators::{Asked, code};
 
-/// What a shard answers to one kind of command.
+/// The coordinator's response to one kind of command.
 pub trait Answer: Send + Sized + 'static {
-    /// The answer in a reply; `None` if the reply is to another kind of command.
+    /// Extracts the response; `None` if `reply` belongs to another kind of command.
     fn of(reply: GroupReply) -> Option<Self>;
 }
 
@@ -74,10 +74,10 @@ pub fn try_send<A: Answer>(
 }
 
 fn expected<A: Answer>(reply: GroupReply) -> A {
-    A::of(reply).expect("a shard answers a command with the reply of its name")
+    A::of(reply).expect("the group coordinator's reply matches the command")
 }
 
-/// `body` as a shard takes it.
+/// Adds the version and the client's identity to `body`, as the coordinator expects it.
 pub fn call<R>(request: &RequestContext, body: R) -> Call<R> {
     let client = Client {
         id: Arc::clone(&request.client_id),
@@ -86,7 +86,7 @@ pub fn call<R>(request: &RequestContext, body: R) -> Call<R> {
     Call { version: request.version, client, request: body }
 }
 
-/// An address as Java prints an `InetAddress` without a name: without any abbreviation.
+/// Formats an address like Java's `InetAddress` without a host name: IPv6 is not abbreviated.
 fn host(address: IpAddr) -> Arc<str> {
     match address.to_canonical() {
         IpAddr::V4(address) => format!("/{address}").into(),

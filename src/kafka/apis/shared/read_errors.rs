@@ -1,9 +1,9 @@
-//! Error codes of the APIs that read a partition: Fetch, ListOffsets, OffsetForLeaderEpoch.
+//! Error codes for the APIs that read a partition: Fetch, ListOffsets and OffsetForLeaderEpoch.
 
 use crate::broker::FetchError;
 use crate::kafka::ErrorCode;
 
-/// The code of a failed read where topics are named by name.
+/// The error code of a failed read, for versions that identify topics by name.
 pub fn code(error: FetchError) -> ErrorCode {
     match error {
         FetchError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,

@@ -1,4 +1,5 @@
-//! Topics and partitions of which some are refused before the coordinator is asked: those that do not exist.
+//! The topics of an offset commit or deletion. Unknown partitions are rejected before the request
+//! goes to the coordinator.
 
 use crate::broker::session::{MetadataView, TopicRef};
 use crate::kafka::ErrorCode;
@@ -6,20 +7,19 @@ use crate::kafka::codec::{self, TopicKey};
 use crate::metadata::Topic;
 use crate::types::PartitionIndex;
 
-/// One topic as a request names it.
+/// One topic of a request, resolved against the metadata.
 #[derive(Debug)]
 pub(crate) struct AskedTopic {
-    /// Its name; empty if the request names it by an id that there is not.
+    /// Empty if the request has an unknown topic id.
     pub(crate) name: kafka_protocol::messages::TopicName,
-    /// Its id; zero if the request names it by a name that there is not.
+    /// Zero if the request has an unknown topic name.
     pub(crate) id: uuid::Uuid,
-    /// Its partitions, in the order of the request, with the reason why one is refused.
+    /// The partitions in request order, each with its error if it is rejected.
     pub(crate) partitions: Vec<(i32, Option<ErrorCode>)>,
     exists: bool,
 }
 
 impl AskedTopic {
-    /// Looks up what a request names.
     pub(crate) fn of(
         metadata: &MetadataView,
         key: TopicKey<'_>,
@@ -45,18 +45,20 @@ impl AskedTopic {
         Self { name, id, partitions, exists: topic.is_some() }
     }
 
-    /// Kafka's answers leave out a topic that is there and that nothing was asked about.
+    /// Kafka omits an existing topic from the response if the request lists none of its partitions.
     pub(crate) fn is_answered(&self) -> bool {
         !self.exists || !self.partitions.is_empty()
     }
 
-    /// Leaves in `partitions`, which are those of the request, only those that are not refused.
+    /// Removes the rejected partitions from `partitions`, which must be this topic's list in the
+    /// request.
     pub(crate) fn retain_existing<P>(&self, partitions: &mut Vec<P>) {
         let mut verdicts = self.partitions.iter();
         partitions.retain(|_| matches!(verdicts.next(), Some((_, None))));
     }
 
-    /// The code of each partition: that of its refusal, else the next of `codes`.
+    /// The error code of each partition: its own if it was rejected, otherwise the next one from
+    /// `codes`.
     pub(crate) fn codes(&self, mut codes: impl FnMut() -> i16) -> impl Iterator<Item = (i32, i16)> {
         self.partitions.iter().map(move |(index, refusal)| {
             (*index, refusal.map_or_else(&mut codes, ErrorCode::number))

@@ -1,5 +1,4 @@
-//! What the handlers of the transaction APIs share: the way to the shard of a transactional id and back, and which code says what
-//! went wrong.
+//! Error codes and state names for the transaction APIs.
 
 use crate::broker::session::{TransactionRequestError, TransactionResult};
 use crate::coordinator::transactions::{TransactionError, TransactionState};
@@ -7,12 +6,12 @@ use crate::kafka::ErrorCode;
 use crate::kafka::responses::coordinators;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
-/// Which of the newer codes a version of an API knows.
+/// The newer error codes that an API version supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Codes {
-    /// PRODUCER_FENCED (KIP-588); older ones are told INVALID_PRODUCER_EPOCH.
+    /// PRODUCER_FENCED (KIP-588). Older versions get INVALID_PRODUCER_EPOCH.
     pub fenced: bool,
-    /// TRANSACTION_ABORTABLE (KIP-890); older ones are told INVALID_TXN_STATE.
+    /// TRANSACTION_ABORTABLE (KIP-890). Older versions get INVALID_TXN_STATE.
     pub abortable: bool,
 }
 
@@ -20,7 +19,8 @@ impl Codes {
     /// For an API whose every version has both codes.
     pub const ALL: Self = Self { fenced: true, abortable: true };
 
-    /// Those of `version` of an API that knows PRODUCER_FENCED and TRANSACTION_ABORTABLE from these versions on.
+    /// The codes of `version`, given the API's first versions with PRODUCER_FENCED and
+    /// TRANSACTION_ABORTABLE.
     pub const fn of(version: i16, fenced_from: i16, abortable_from: i16) -> Self {
         Self { fenced: version >= fenced_from, abortable: version >= abortable_from }
     }
@@ -34,7 +34,6 @@ impl Codes {
         })
     }
 
-    /// The code of a refusal.
     pub const fn code(self, error: TransactionError) -> ErrorCode {
         match error {
             TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
@@ -52,12 +51,11 @@ impl Codes {
     }
 }
 
-/// A producer as requests name it.
 pub const fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id: ProducerId::new(id), epoch: ProducerEpoch::new(epoch) }
 }
 
-/// States with their names (Kafka's `TransactionState`).
+/// The names of the states in Kafka's `TransactionState`.
 const STATES: [(TransactionState, &str); 8] = [
     (TransactionState::Empty, "Empty"),
     (TransactionState::Ongoing, "Ongoing"),
@@ -69,13 +67,12 @@ const STATES: [(TransactionState, &str); 8] = [
     (TransactionState::PrepareEpochFence, "PrepareEpochFence"),
 ];
 
-/// Name of a state.
 pub fn state_name(state: TransactionState) -> &'static str {
     let named = STATES.iter().find(|(known, _)| *known == state);
     named.map(|(_, name)| *name).expect("every state has a name")
 }
 
-/// State of this name, which counts with its case.
+/// Parses a state name, which is case-sensitive.
 pub fn state_of(name: &str) -> Option<TransactionState> {
     STATES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state)
 }
