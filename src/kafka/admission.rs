@@ -102,8 +102,8 @@ async fn admit(
     let bytes = footprint.bytes;
     let Ok(permit) = request.session.clock().timeout(WAIT, pool.take(bytes)).await else {
         return Err(Disconnect(format!(
-            "{} v{version} request timed out after {WAIT:?} waiting for {bytes} bytes of decoding memory; \
-             raise highwater.memory.bytes if this repeats",
+            "{} v{version} request timed out after {WAIT:?} waiting for {bytes} bytes of decoding \
+             memory; raise highwater.memory.bytes if this repeats",
             api.name
         )));
     };

@@ -51,6 +51,28 @@ pub(crate) enum TxnPartitionError {
     UnknownPartition,
 }
 
+/// A partition that the caller may add to a transaction. Only
+/// [`MetadataView::partition_for_transaction`] creates one, so its checks cannot be skipped.
+#[derive(Debug)]
+pub(crate) struct TxnPartition(TopicPartition);
+
+/// Partitions to add to, or to verify in, a producer's transaction.
+#[derive(Debug)]
+pub(crate) struct TxnPartitions {
+    pub(crate) id: TransactionalId,
+    pub(crate) producer: ProducerIdAndEpoch,
+    pub(crate) partitions: Vec<TxnPartition>,
+    pub(crate) version: TransactionVersion,
+}
+
+impl TxnPartitions {
+    fn into_command(self) -> Partitions {
+        let Self { id, producer, partitions, version } = self;
+        let partitions = partitions.into_iter().map(|partition| partition.0).collect();
+        Partitions { id, producer, partitions, version }
+    }
+}
+
 impl MetadataView {
     /// Finds a partition in order to write to it in a transaction. Clients may not add partitions
     /// of internal topics.
@@ -59,13 +81,13 @@ impl MetadataView {
         topic: &str,
         partition: PartitionIndex,
         requester: TxnRequester,
-    ) -> Result<TopicPartition, TxnPartitionError> {
+    ) -> Result<TxnPartition, TxnPartitionError> {
         if requester == TxnRequester::Client && is_internal(topic) {
             return Err(TxnPartitionError::InternalTopic);
         }
         self.topic(TopicRef::Name(topic))
             .filter(|topic| topic.partition(partition).is_some())
-            .map(|topic| TopicPartition { topic: topic.name.clone(), partition })
+            .map(|topic| TxnPartition(TopicPartition { topic: topic.name.clone(), partition }))
             .ok_or(TxnPartitionError::UnknownPartition)
     }
 }
@@ -103,27 +125,30 @@ impl Session {
         }
     }
 
-    /// Adds partitions, found with [`MetadataView::partition_for_transaction`], to a transaction.
     pub(crate) fn add_partitions_to_txn(
         &self,
-        partitions: Partitions,
+        partitions: TxnPartitions,
     ) -> BoxFuture<TransactionResult<()>> {
         let id = partitions.id.clone();
-        self.send(&id, TransactionCommand::AddPartitions(partitions), |reply| match reply {
-            TransactionReply::AddPartitions(result) => result,
-            other => mismatched(&other),
+        self.send(&id, TransactionCommand::AddPartitions(partitions.into_command()), |reply| {
+            match reply {
+                TransactionReply::AddPartitions(result) => result,
+                other => mismatched(&other),
+            }
         })
     }
 
     /// Checks for each partition that it is part of the transaction (KIP-890).
     pub(crate) fn verify_txn_partitions(
         &self,
-        partitions: Partitions,
+        partitions: TxnPartitions,
     ) -> BoxFuture<TransactionResult<Vec<Result<(), TransactionError>>>> {
         let id = partitions.id.clone();
-        self.send(&id, TransactionCommand::VerifyPartitions(partitions), |reply| match reply {
-            TransactionReply::VerifyPartitions(results) => Ok(results),
-            other => mismatched(&other),
+        self.send(&id, TransactionCommand::VerifyPartitions(partitions.into_command()), |reply| {
+            match reply {
+                TransactionReply::VerifyPartitions(results) => Ok(results),
+                other => mismatched(&other),
+            }
         })
     }
 
@@ -216,10 +241,10 @@ impl Session {
             return Step::Now(Err(TransactionError::NotAvailable.into()));
         };
         let topic = TopicName::new(CONSUMER_OFFSETS).expect("the name is a valid topic name");
-        Step::Later(self.add_partitions_to_txn(Partitions {
+        Step::Later(self.add_partitions_to_txn(TxnPartitions {
             id,
             producer,
-            partitions: vec![TopicPartition { topic, partition }],
+            partitions: vec![TxnPartition(TopicPartition { topic, partition })],
             version: TransactionVersion::V1,
         }))
     }

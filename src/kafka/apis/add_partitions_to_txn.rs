@@ -14,12 +14,13 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 
 use super::shared::transactions::{self, Codes};
 use crate::broker::BoxFuture;
-use crate::broker::session::{MetadataView, Session, TxnPartitionError, TxnRequester};
-use crate::coordinator::transactions::Partitions;
+use crate::broker::session::{
+    MetadataView, Session, TxnPartition, TxnPartitionError, TxnPartitions, TxnRequester,
+};
 use crate::kafka::ErrorCode;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
-use crate::types::{PartitionIndex, TopicPartition, TransactionVersion};
+use crate::types::{PartitionIndex, TransactionVersion};
 
 /// The first version with several transactions.
 const SEVERAL_FROM: i16 = 4;
@@ -76,7 +77,7 @@ fn add(
         return Box::pin(std::future::ready(codes.collect()));
     }
     let id = (&**transaction.transactional_id).into();
-    let partitions = Partitions {
+    let partitions = TxnPartitions {
         id,
         producer: transactions::producer(transaction.producer_id.0, transaction.producer_epoch),
         partitions: found.into_iter().flatten().collect(),
@@ -96,7 +97,7 @@ fn lookup(
     metadata: &MetadataView,
     topics: &[AddPartitionsToTxnTopic],
     requester: TxnRequester,
-) -> Vec<Result<TopicPartition, ErrorCode>> {
+) -> Vec<Result<TxnPartition, ErrorCode>> {
     let code = |error| match error {
         TxnPartitionError::InternalTopic => ErrorCode::TopicAuthorizationFailed,
         TxnPartitionError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
@@ -111,7 +112,7 @@ fn lookup(
     found
 }
 
-fn verify(session: &Session, partitions: Partitions, codes: Codes) -> BoxFuture<Vec<ErrorCode>> {
+fn verify(session: &Session, partitions: TxnPartitions, codes: Codes) -> BoxFuture<Vec<ErrorCode>> {
     let count = partitions.partitions.len();
     let verified = session.verify_txn_partitions(partitions);
     Box::pin(async move {
