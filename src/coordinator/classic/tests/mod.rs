@@ -279,11 +279,11 @@ impl Bench {
 
     /// The state name used by ListGroups; `Dead` if the group does not exist.
     fn state(&self) -> &'static str {
-        GroupKind::Consumer.state(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
+        GroupKind::Classic.state(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
     }
 
     fn size(&self) -> usize {
-        GroupKind::Consumer.members(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
+        GroupKind::Classic.members(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
     }
 
     fn group(&self) -> &super::ClassicGroup {
