@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::ops::Deref;
+use std::sync::Arc;
 
 use highwater::app::{Running, StartArgs, start};
 use highwater::config::{BrokerSettings, Listener, Sources, load};
-use highwater::env::Env;
+use highwater::env::{Env, ManualClock};
 
 use crate::support::data_directories::DataDirectories;
 
@@ -33,8 +34,26 @@ impl TestBroker {
         Self::start_from(given(settings), |_| {}).await
     }
 
+    /// Starts a broker whose clocks and timers move only when the test advances the returned clock.
+    pub(crate) async fn start_on_manual_clock(
+        settings: &[(&str, &str)],
+    ) -> (Self, Arc<ManualClock>) {
+        let system = Env::system();
+        let clock = Arc::new(ManualClock::with_timers(system.clock.wall()));
+        let env = Env { clock: Arc::<ManualClock>::clone(&clock), ..system };
+        (Self::start_in(env, given(settings), |_| {}).await, clock)
+    }
+
     /// With `base` but for what every test has of its own, changed by `change`.
     pub(crate) async fn start_from(
+        base: BrokerSettings,
+        change: impl FnOnce(&mut BrokerSettings),
+    ) -> Self {
+        Self::start_in(Env::system(), base, change).await
+    }
+
+    async fn start_in(
+        env: Env,
         base: BrokerSettings,
         change: impl FnOnce(&mut BrokerSettings),
     ) -> Self {
@@ -52,7 +71,7 @@ impl TestBroker {
             ..base
         };
         change(&mut settings);
-        let running = start(StartArgs { env: Env::system(), settings }).await.expect("a broker");
+        let running = start(StartArgs { env, settings }).await.expect("a broker");
         Self { address: running.addresses()[0], running, directory }
     }
 

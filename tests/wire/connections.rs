@@ -18,28 +18,6 @@ pub(crate) async fn ping(peer: &mut Peer) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_are_closed_and_busy_ones_are_not() {
-    let broker = TestBroker::start_with(|settings| settings.connections_max_idle_ms = 400).await;
-    let mut idle = Peer::connect(broker.address).await;
-    let mut busy = Peer::connect(broker.address).await;
-    assert!(ping(&mut idle).await);
-    let mut closed = std::pin::pin!(idle.closed());
-    let mut pings = 0;
-    loop {
-        tokio::select! {
-            () = &mut closed => break,
-            () = tokio::time::sleep(Duration::from_millis(50)) => {
-                assert!(ping(&mut busy).await, "closed after {pings} requests");
-                pings += 1;
-            }
-        }
-    }
-    assert!(pings >= 4, "closed before its time");
-    assert!(ping(&mut busy).await);
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn one_address_gets_so_many_connections_and_no_more() {
     let broker = TestBroker::start_with(|settings| settings.max_connections_per_ip = 2).await;
     let mut first = Peer::connect(broker.address).await;
@@ -129,23 +107,28 @@ async fn peers_that_vanish_while_they_wait_leave_nothing_behind() {
     broker.stop().await;
 }
 
+/// The broker's clock stands still, so a shutdown that waited for any timeout would hang.
+async fn stop_without_a_timer_firing(broker: TestBroker) {
+    let stopped = tokio::time::timeout(Duration::from_secs(60), broker.stop()).await;
+    stopped.expect("the shutdown waits for no timeout");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_does_not_wait_for_fetches_that_wait_for_data() {
-    let broker = TestBroker::start().await;
+    let (broker, _clock) = TestBroker::start_on_manual_clock(&[]).await;
     let mut peer = Peer::connect(broker.address).await;
     create_topic(&mut peer, "waiting").await;
     peer.send_frame(&request(api(FETCH), 11, 1, &long_fetch("waiting"))).await;
     let mut other = Peer::connect(broker.address).await;
     assert!(ping(&mut other).await);
-    let began = std::time::Instant::now();
-    broker.stop().await;
-    assert!(began.elapsed() < Duration::from_secs(5), "the stop took its whole time");
+    stop_without_a_timer_firing(broker).await;
     peer.closed().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_does_not_wait_for_members_that_wait_for_others() {
-    let broker = TestBroker::start().await;
+    let (broker, _clock) =
+        TestBroker::start_on_manual_clock(&[("group.initial.rebalance.delay.ms", "0")]).await;
     let mut first = Member::new(broker.address, "g", 9).await;
     first.join().await;
     first.joined().await;
@@ -154,9 +137,7 @@ async fn a_stop_does_not_wait_for_members_that_wait_for_others() {
     let mut second = Member::new(broker.address, "g", 9).await;
     second.join().await;
     first.hears_of_a_rebalance().await;
-    let began = std::time::Instant::now();
-    broker.stop().await;
-    assert!(began.elapsed() < Duration::from_secs(5), "the stop took its whole time");
+    stop_without_a_timer_firing(broker).await;
     while second.peer.frame().await.is_some() {}
 }
 

@@ -42,6 +42,7 @@ mod invalid_group_requests;
 mod isolation;
 mod lifted;
 mod log_dirs;
+mod manual_clock;
 mod member;
 mod messages;
 mod new_versions;
