@@ -12,12 +12,8 @@
     reason = "a program of its own, with clocks, files and standard output"
 )]
 
-#[path = "../tests/support/batches.rs"]
-#[allow(dead_code, reason = "shared with the tests")]
-mod batches;
-#[path = "../tests/support/logs.rs"]
-#[allow(dead_code, reason = "shared with the tests")]
-mod logs;
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 use std::time::Duration;
 
@@ -25,8 +21,8 @@ use highwater::config::TopicSettings;
 use highwater::log::{Log, LogView, OpenLog};
 use highwater::types::{LeaderEpoch, Offset};
 
-use self::batches::{Sender, batch, checked, marker};
-use self::logs::{NOW, bytes_of, env, limit, next_offset, open, open_args};
+use self::support::batches::{Sender, batch, checked, marker};
+use self::support::logs::{NOW, bytes_of, env, limit, next_offset, open, open_args};
 
 const FETCH_BYTES: usize = 16 << 10;
 

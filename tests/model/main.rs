@@ -42,16 +42,16 @@ mod scenarios;
 mod trace;
 mod world;
 
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use highwater::env::{Random, SystemRandom};
 
 use self::runner::Case;
 
-const FIXED_SEEDS: Range<u64> = 0..20;
+const FIXED_SEEDS: u64 = 20;
 /// These found a fault. They are of value only as long as the generator draws the same operations.
-const REGRESSION_SEEDS: [u64; 2] = [2_663_606_113, 72_027_950];
+const REGRESSION_SEEDS: [u64; 5] =
+    [2_663_606_113, 72_027_950, 1_931_206_446, 1_931_206_513, 1_931_207_144];
 
 #[test]
 fn the_broker_keeps_everything_it_acknowledged() {
@@ -64,7 +64,7 @@ fn the_broker_keeps_everything_it_acknowledged() {
         .map(|duration| Instant::now() + duration);
     let scenarios = if chosen.is_none() && deadline.is_none() { scenarios::ALL } else { &[] };
     let seeds: Box<dyn Iterator<Item = u64>> = match (chosen, deadline) {
-        (None, None) => Box::new(FIXED_SEEDS.chain(REGRESSION_SEEDS)),
+        (None, None) => Box::new(support::tier::seeds(FIXED_SEEDS).chain(REGRESSION_SEEDS)),
         (Some(chosen), None) => Box::new(chosen.into_iter()),
         (Some(chosen), Some(_)) => Box::new(chosen.into_iter().cycle()),
         (None, Some(_)) => Box::new(u64::from(SystemRandom.next_u64() as u32)..),

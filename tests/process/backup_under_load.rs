@@ -19,12 +19,13 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, Threa
 use rdkafka::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
-use crate::harness;
 use crate::harness::{
-    BrokerProcess, PATIENCE, committed_offset, config, create_topic, free_port, group_client,
+    self, BrokerProcess, PATIENCE, committed_offset, config, create_topic, free_address,
+    group_client,
 };
 use crate::support::strict_check;
 use crate::support::strict_check::Closed;
+use crate::support::tier::short_or_long;
 use crate::transactional::producers::{End, GROUP, Producer, SOURCE, V1};
 use crate::transactional::reader::Reader;
 
@@ -34,9 +35,15 @@ const PLAIN: &str = "plain";
 const PLAIN_GROUP: &str = "plain-group";
 const COMPACTED: &str = "compacted";
 const KEYS: i64 = 20;
-const BACKUPS: usize = 4;
-/// Steps of each load between two backups.
-const STEPS: usize = 15;
+
+fn backup_count() -> usize {
+    short_or_long(2, 4)
+}
+
+/// Steps that each workload completes between two backups.
+fn steps_between_backups() -> usize {
+    short_or_long(6, 15)
+}
 
 /// How far the loads are, as acknowledged.
 #[derive(Default)]
@@ -156,17 +163,16 @@ impl Far {
 
 /// A broker under all loads; `step` is called whenever each of them has gone some steps further, with the number of the call.
 fn under_load(
-    (data, port): (&Path, u16),
+    (data, address): (&Path, &str),
     settings: &[String],
     calls: usize,
     mut step: impl FnMut(usize, &Acknowledged),
 ) {
-    let address = format!("127.0.0.1:{port}");
-    let _broker = BrokerProcess::start(data, &address, settings);
-    create_topic(&address, WHOLE, PARTITIONS);
-    create_topic(&address, SOURCE, 1);
-    create_topic(&address, PLAIN, 1);
-    create_compacted(&address);
+    let _broker = BrokerProcess::start(data, address, settings);
+    create_topic(address, WHOLE, PARTITIONS);
+    create_topic(address, SOURCE, 1);
+    create_topic(address, PLAIN, 1);
+    create_compacted(address);
     let state = Acknowledged::default();
     thread::scope(|scope| {
         let loads: [fn(&str, &Acknowledged, &Sender<()>); 3] = [transactions, records, rounds];
@@ -174,14 +180,15 @@ fn under_load(
             .into_iter()
             .map(|load| {
                 let (done, steps) = channel();
-                let (address, state) = (&address, &state);
+                let state = &state;
                 scope.spawn(move || load(address, state, &done));
                 steps
             })
             .collect();
         for number in 0..calls {
             for steps in &running {
-                (0..STEPS).for_each(|_| steps.recv_timeout(PATIENCE).expect("a step"));
+                (0..steps_between_backups())
+                    .for_each(|_| steps.recv_timeout(PATIENCE).expect("a step"));
             }
             step(number, &state);
         }
@@ -191,11 +198,11 @@ fn under_load(
 
 #[test]
 fn a_backup_under_load_is_one_moment() {
-    let (root, port) = (TempDir::new().expect("a directory"), free_port(21_300));
+    let (root, address) = (TempDir::new().expect("a directory"), free_address());
     let data = root.path().join("data");
     let mut backups = Vec::new();
     let settings = ["log.cleaner.backoff.ms=50".to_owned()];
-    under_load((&data, port), &settings, BACKUPS, |number, state| {
+    under_load((&data, &address), &settings, backup_count(), |number, state| {
         let least = Far::of(state);
         let archive = root.path().join(format!("{number}.tar.zst"));
         let (archive, data) = (archive.to_str().expect("text"), data.to_str().expect("text"));
@@ -206,13 +213,13 @@ fn a_backup_under_load_is_one_moment() {
         let target = TempDir::new().expect("a directory");
         let directory = target.path().join("restored");
         highwater(&["restore", archive, "--data-dir", directory.to_str().expect("text")]);
-        look(&directory, port + 1, least);
+        look(&directory, least);
     }
 }
 
 #[test]
 fn one_backup_can_be_taken_back_to_any_moment_in_it() {
-    let (root, port) = (TempDir::new().expect("a directory"), free_port(21_340));
+    let (root, address) = (TempDir::new().expect("a directory"), free_address());
     let (first, second) = (root.path().join("1"), root.path().join("2"));
     let directories = format!("log.dirs={},{}", first.display(), second.display());
     let settings = [directories, "log.cleaner.enable=false".to_owned()];
@@ -221,10 +228,10 @@ fn one_backup_can_be_taken_back_to_any_moment_in_it() {
     let text = |path: &Path| path.to_str().expect("text").to_owned();
     let both =
         |a: &Path, b: &Path| ["--data-dir".to_owned(), text(a), "--data-dir".to_owned(), text(b)];
-    under_load((&first, port), &settings, BACKUPS, |number, state| {
+    under_load((&first, &address), &settings, backup_count(), |number, state| {
         marks.push(Far::of(state));
-        create_topic(&format!("127.0.0.1:{port}"), &format!("later-{number}"), 1);
-        if number + 1 == BACKUPS {
+        create_topic(&address, &format!("later-{number}"), 1);
+        if number + 1 == backup_count() {
             let archive = text(&archive);
             let named = both(&first, &second);
             let named: Vec<&str> = named.iter().map(String::as_str).collect();
@@ -238,7 +245,7 @@ fn one_backup_can_be_taken_back_to_any_moment_in_it() {
         let named: Vec<&str> = named.iter().map(String::as_str).collect();
         highwater(&[&["restore", &archive, "--at", &at][..], &named].concat());
         let directories = format!("log.dirs={},{}", a.display(), b.display());
-        let (committed, records) = look_at((&a, &b), port + 1, mark, &[directories], number);
+        let (committed, records) = look_at((&a, &b), mark, &[directories], number);
         // One of each may have been under way.
         assert!(committed <= mark.transactions + 1, "{committed} of {}", mark.transactions);
         assert!(records <= mark.records + 20, "{records} of {}", mark.records);
@@ -256,12 +263,11 @@ fn iso(millis: u128) -> String {
 /// What was created by then is there, and what was created later is not.
 fn look_at(
     (first, second): (&Path, &Path),
-    port: u16,
     mark: &Far,
     settings: &[String],
     number: usize,
 ) -> (i64, i64) {
-    let address = format!("127.0.0.1:{port}");
+    let address = free_address();
     let mut broker = BrokerProcess::start(first, &address, settings);
     let client = group_client(&address, "none");
     let metadata = client.fetch_metadata(None, PATIENCE).expect("metadata");
@@ -282,8 +288,8 @@ fn look_at(
 }
 
 /// Everything that was acknowledged, transactions whole, offsets within their logs.
-fn look(directory: &Path, port: u16, least: &Far) {
-    let address = format!("127.0.0.1:{port}");
+fn look(directory: &Path, least: &Far) {
+    let address = free_address();
     let mut broker = BrokerProcess::start(directory, &address, &[]);
     look_with_clients(&address, least);
     newest_values(&Reader { address: &address }, least);

@@ -1,8 +1,9 @@
 //! The broker as a process that is killed with -9, and what tests of that kind need beside it.
 
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use highwater::env::SeededRandom;
@@ -11,6 +12,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseRecord, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use socket2::{Domain, Socket, Type};
 
 /// No sign of life for this long is a failure.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -116,9 +118,22 @@ pub fn create_topic(address: &str, name: &str, partitions: i32) {
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
 
-/// A port from `lowest` on, below the range of outgoing connections, so that nothing takes it while the broker is down.
-pub fn free_port(lowest: u16) -> u16 {
-    let first = lowest + (std::process::id() % 2_000) as u16;
-    let free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    (first..first + 1_000).find(free).expect("a free port")
+/// A free loopback address that this process has not handed out before. Its port is below the
+/// ephemeral range, so that no outgoing connection takes it while the broker is down.
+pub fn free_address() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    // Concurrent test runs start at different ports.
+    let first = 20_000 + std::process::id() % 100 * 100;
+    let ports = (0..1_000).map(|_| first + NEXT.fetch_add(1, Ordering::Relaxed));
+    let mut addresses = ports.map(|port| format!("127.0.0.1:{port}"));
+    addresses.find(|address| is_free(address)).expect("a free port")
+}
+
+/// Binds without listening. A child that another test is spawning briefly inherits the socket, and
+/// a listening one would keep the broker from binding.
+fn is_free(address: &str) -> bool {
+    let address: SocketAddr = address.parse().expect("a socket address");
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).expect("SO_REUSEADDR");
+    socket.bind(&address.into()).is_ok()
 }

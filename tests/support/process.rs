@@ -120,6 +120,16 @@ impl Process {
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
     }
 
+    /// Sends SIGTERM until the process exits, and returns its exit code. One repeated signal is not
+    /// enough: the broker takes those of the first second for copies of the first one.
+    pub(crate) fn terminate_repeatedly(&mut self) -> Option<i32> {
+        while self.ended().is_none() {
+            self.signal(libc::SIGTERM);
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+        self.wait()
+    }
+
     /// How it has ended, if it has.
     pub(crate) fn ended(&mut self) -> Option<std::process::ExitStatus> {
         self.child.try_wait().expect("it is our child")

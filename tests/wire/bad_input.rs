@@ -11,6 +11,7 @@ use crate::allocations::{largest_bytes, live_bytes};
 use crate::broker::TestBroker;
 use crate::captures;
 use crate::peer::{Peer, api, framed, request};
+use crate::support::isolation::is_isolated;
 use crate::synthetic::{self, versions};
 
 const METADATA: i16 = 3;
@@ -101,6 +102,9 @@ fn damaged(dice: &SeededRandom, api: &Api, version: i16, noise: Vec<u8>) -> Vec<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn counts_that_nobody_can_send_close_the_connection_and_reserve_nothing() {
+    if !is_isolated() {
+        return;
+    }
     let broker = TestBroker::start().await;
     for (api, version) in versions() {
         for body in synthetic::bodies_with_a_huge_count(api, version) {
@@ -159,6 +163,9 @@ async fn answers_to_sound_requests_leave_before_a_bad_one_closes_the_connection(
 #[tokio::test(flavor = "multi_thread")]
 async fn announced_frames_cost_what_has_arrived_of_them() {
     const PEERS: usize = 200;
+    if !is_isolated() {
+        return;
+    }
     let broker = TestBroker::start().await;
     assert_alive(&broker).await;
     let before = live_bytes();

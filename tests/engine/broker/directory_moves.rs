@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use highwater::broker::{Acks, Lookup, MoveRequestError, Partition};
 use highwater::env::{Random, SeededRandom};
@@ -11,6 +10,7 @@ use highwater::types::{PartitionIndex, TopicName, TopicPartition};
 
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{Life, NODE, Node, now};
+use crate::support::tier;
 
 fn sequenced(text: &str, sequence: i32) -> Vec<u8> {
     let sender = Sender { id: 7, epoch: 0, sequence, transactional: false };
@@ -205,7 +205,7 @@ async fn producers_and_consumers_notice_nothing_of_moves_to_and_fro() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_at_any_step_of_a_move_leaves_one_whole_partition() {
     let mut finished = 0;
-    for steps in 0.. {
+    for steps in (0..).step_by(tier::sweep_stride()) {
         let node = Node::with_directories(2);
         let life = node.start();
         life.create("t", 1, &[("segment.bytes", "400")]);
@@ -293,7 +293,7 @@ async fn deleting_the_topic_ends_its_move() {
     // The housekeeping thread may be at the removal at this very moment.
     while !directories(&node, "t").1.is_empty() {
         life.broker.run_due_jobs();
-        tokio::time::sleep(Duration::from_millis(1)).await;
+        tokio::task::yield_now().await;
     }
     assert_eq!(directories(&node, "t").0, Vec::<PathBuf>::new());
     Arc::into_inner(life).expect("nobody else has it").stop().await;
@@ -341,9 +341,7 @@ async fn a_move_that_a_stop_interrupts_goes_on_at_the_next_start() {
     let broker = Arc::clone(&life.broker);
     let stopping = tokio::task::spawn_blocking(move || broker.close());
     // The stop has asked the mover to end before it waits for it.
-    while !life.shutdown.is_requested() {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    life.shutdown.requested().await;
     node.faults.release_syncs();
     stopping.await.unwrap().unwrap();
     life.crash().await;

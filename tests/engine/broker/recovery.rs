@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use crate::support::batches::one;
 use crate::support::broker::{Life, Node, now};
+use crate::support::gate::Gate;
 
 /// The numbers of logs, segments and bytes that are still to be recovered.
 fn left(life: &Life) -> [i64; 3] {
@@ -39,8 +40,8 @@ async fn recovered_partitions_are_served_while_others_are_recovered() {
     life.crash().await;
 
     // What recovery wrote is synced before consumers see the log.
-    let (release, held) = mpsc::channel::<()>();
-    node.faults.before_directory_sync("slow-0", move || held.recv().expect("released"));
+    let (recovery, wait) = Gate::closed();
+    node.faults.before_directory_sync("slow-0", wait);
     let life = node.start();
     let quick = life.values("quick", 0, 0).await;
     assert_eq!(quick, [(0, "acknowledged too".to_owned())], "it waits for nobody");
@@ -50,7 +51,7 @@ async fn recovered_partitions_are_served_while_others_are_recovered() {
     for name in ["remaininglogstorecover", "remainingsegmentstorecover"] {
         assert!(exposed.contains(&format!("kafka_log_logmanager_{name} ")), "{exposed}");
     }
-    release.send(()).unwrap();
+    recovery.release();
     assert_eq!(life.values("slow", 0, 0).await, [(0, "acknowledged".to_owned())]);
     while left(&life) != [0; 3] {
         // The thread that found the log open has not counted it yet.

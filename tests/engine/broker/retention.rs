@@ -2,7 +2,6 @@
 //! deleted across a restart.
 
 use std::fs::{File, FileTimes};
-use std::sync::mpsc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use highwater::broker::{
@@ -14,6 +13,7 @@ use highwater::types::{Offset, Timestamp};
 
 use crate::support::batches::batch;
 use crate::support::broker::{LONG, Life, Node, PASS_MS, only, values_in};
+use crate::support::gate::Gate;
 use crate::support::logs::bytes_of;
 
 /// Far more than any test needs.
@@ -307,18 +307,14 @@ async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
     let life = node.start();
     life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
     send_at(&life, 0, clock.wall().get()).await;
-    let (begun, removing) = tokio::sync::oneshot::channel();
-    let (release, held) = mpsc::channel::<()>();
-    node.faults.before_removal(move || {
-        begun.send(()).unwrap();
-        let _ = held.recv_timeout(LONG / 20);
-    });
+    let (mut removal, wait) = Gate::closed();
+    node.faults.before_removal(wait);
     clock.advance_ms(PASS_MS);
     let broker = std::sync::Arc::clone(&life.broker);
     tokio::task::spawn_blocking(move || broker.run_due_jobs());
-    removing.await.unwrap();
+    removal.reached().await;
     send_at(&life, 0, clock.wall().get()).await;
-    release.send(()).expect("it was acknowledged while the removal lasted");
+    removal.release();
     life.stop().await;
 }
 

@@ -1,42 +1,26 @@
 //! A stop is the last thing that happens to a directory: the next owner, Kafka perhaps, may begin as soon as the lock is free.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater::broker::{Lookup, OpenPartitionError};
-use tokio::sync::oneshot;
 
 use crate::support::broker::{Life, Node, PASS_MS};
+use crate::support::gate::Gate;
 
 /// A stop that waits for nothing is over by then. Where it is slower a test proves less, but does not fail.
 const QUICK_STOP: Duration = Duration::from_millis(500);
 
-/// Work in the background that is held in the midst of a change of the disk.
-struct Held {
-    begun: oneshot::Receiver<()>,
-    release: mpsc::Sender<()>,
-}
-
-/// With what the disk is to call.
-fn hold() -> (Held, impl FnOnce() + Send + 'static) {
-    let ((begin, begun), (release, released)) = (oneshot::channel(), mpsc::channel());
-    let wait = move || {
-        begin.send(()).unwrap();
-        let _ = released.recv();
-    };
-    (Held { begun, release }, wait)
-}
-
-impl Held {
-    async fn holds_up_the_stop(self, node: &Node, life: Life) {
-        self.begun.await.unwrap();
-        let mut stop = tokio::spawn(life.stop());
-        let early = tokio::time::timeout(QUICK_STOP, &mut stop).await;
-        assert!(early.is_err(), "the directory is free while it is being changed");
-        drop(self.release);
-        stop.await.unwrap();
-        assert_eq!(node.names(".kafka_cleanshutdown").len(), 1);
-    }
+/// Asserts that a shutdown does not complete while background work is blocked at `gate`, and that it
+/// is clean once the work continues.
+async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: Life) {
+    gate.reached().await;
+    let mut stop = tokio::spawn(life.stop());
+    let early = tokio::time::timeout(QUICK_STOP, &mut stop).await;
+    assert!(early.is_err(), "the directory was unlocked while it was being changed");
+    gate.release();
+    stop.await.unwrap();
+    assert_eq!(node.names(".kafka_cleanshutdown").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,12 +29,12 @@ async fn it_waits_for_housekeeping() {
     let life = node.start();
     life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
     life.send_value("t", "expires").await;
-    let (removal, wait) = hold();
+    let (removal, wait) = Gate::closed();
     node.faults.before_removal(wait);
     clock.advance_ms(PASS_MS);
     let broker = Arc::clone(&life.broker);
     tokio::task::spawn_blocking(move || broker.run_due_jobs());
-    removal.holds_up_the_stop(&node, life).await;
+    assert_delays_shutdown(removal, &node, life).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,9 +44,9 @@ async fn it_waits_for_a_log_that_is_being_recovered_and_closes_it() {
     life.create("t", 1, &[]);
     life.send_value("t", "acknowledged").await;
     life.crash().await;
-    let (recovery, wait) = hold();
+    let (recovery, wait) = Gate::closed();
     node.faults.before_directory_sync("t-0", wait);
-    recovery.holds_up_the_stop(&node, node.start()).await;
+    assert_delays_shutdown(recovery, &node, node.start()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,10 +56,10 @@ async fn it_waits_for_a_deletion() {
     let life = node.start();
     life.create("t", 1, &[]);
     life.send_value("t", "goes").await;
-    let (deletion, wait) = hold();
+    let (deletion, wait) = Gate::closed();
     node.faults.before_directory_sync(node.path().to_str().unwrap(), wait);
     tokio::task::spawn_blocking(life.deletion("t"));
-    deletion.holds_up_the_stop(&node, life).await;
+    assert_delays_shutdown(deletion, &node, life).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,7 @@ use super::panics;
 use crate::support::broker::{Life, Node};
 use crate::support::faulty_files::Faults;
 use crate::support::simulated_disk::SimulatedDisk;
+use crate::support::tier;
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
 const KEYS: usize = 3;
@@ -103,7 +104,7 @@ async fn check(node: &Node, told: &BTreeMap<usize, i64>, when: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn at_any_step_of_a_cleaning_a_power_cut_takes_nothing_and_gaps_are_no_losses() {
     let panics = panics::watch();
-    for at in 0.. {
+    for at in (0..).step_by(tier::sweep_stride()) {
         let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
         let mut node = Node { settings: settings(), ..Node::on(&disk, &clock) };
         disk.cut_power_at(at);

@@ -27,6 +27,7 @@ use crate::support::group_requests::{call, commit_request, offset_of, text};
 use crate::support::isolation::is_isolated;
 use crate::support::logs::bytes_of;
 use crate::support::simulated_disk::SimulatedDisk;
+use crate::support::tier;
 use crate::support::transactions::Producer;
 
 /// What a test waits for at most; nothing takes a hundredth of it.
@@ -379,17 +380,16 @@ async fn a_damaged_file_harms_nothing_but_what_lives_in_it_and_is_named() {
         disk.all_files().into_iter().filter(|f| f.starts_with(&root)).collect();
     assert!(files.len() > 30, "{files:?}");
     let (mut outcomes, mut complaints) = (Vec::new(), Vec::new());
-    for file in &files {
-        for (damage, killed) in DAMAGES.into_iter().flat_map(|d| [(d, false), (d, true)]) {
-            let place = Place::of(&root, file);
-            let mut case =
-                Case { root: &root, file, place, damage, killed, complaints: Vec::new() };
-            node.faults = Arc::new(Faults::of(Arc::new(case.disk(&disk))));
-            let outcome = case.try_out(&node, &whole).await;
-            outcomes.push(format!("{case}: {outcome}"));
-            panics.assert_quiet(&case.to_string());
-            complaints.append(&mut case.complaints);
-        }
+    let damages = DAMAGES.into_iter().flat_map(|damage| [(damage, false), (damage, true)]);
+    let cases = files.iter().flat_map(|file| damages.clone().map(move |damage| (file, damage)));
+    for (file, (damage, killed)) in cases.step_by(tier::sweep_stride()) {
+        let place = Place::of(&root, file);
+        let mut case = Case { root: &root, file, place, damage, killed, complaints: Vec::new() };
+        node.faults = Arc::new(Faults::of(Arc::new(case.disk(&disk))));
+        let outcome = case.try_out(&node, &whole).await;
+        outcomes.push(format!("{case}: {outcome}"));
+        panics.assert_quiet(&case.to_string());
+        complaints.append(&mut case.complaints);
     }
     println!("{}", outcomes.join("\n"));
     assert!(complaints.is_empty(), "{} complaints:\n{}", complaints.len(), complaints.join("\n"));

@@ -14,6 +14,7 @@ use crate::support::broker::{Life, NODE, Node};
 use crate::support::data_directories::DataDirectories;
 use crate::support::faulty_files::Faults;
 use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+use crate::support::tier;
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
 /// States that a cut may have left, for each of them.
@@ -128,7 +129,7 @@ fn named(life: &Life) -> PathBuf {
 async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
     let panics = panics::watch();
     let mut places: BTreeMap<bool, usize> = BTreeMap::new();
-    for at in 0.. {
+    for at in (0..).step_by(tier::sweep_stride()) {
         let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
         let directories = DataDirectories::several(2);
         let mut node = Node { directories, ..Node::on(&disk, &clock) };
@@ -156,7 +157,7 @@ async fn a_lack_of_descriptors_or_space_at_any_step_of_a_move_takes_nothing_offl
     for (what, errno, lasting) in
         [(Touch::Open, libc::EMFILE, true), (Touch::Change, libc::ENOSPC, false)]
     {
-        for step in 0.. {
+        for step in (0..).step_by(tier::sweep_stride()) {
             let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
             let node = Node { directories: DataDirectories::several(2), ..Node::on(&disk, &clock) };
             let life = node.start();

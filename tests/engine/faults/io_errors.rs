@@ -6,6 +6,7 @@ use super::panics;
 use super::workload::Machine;
 use crate::support::faulty_files::Faults;
 use crate::support::simulated_disk::{Fault, Touch};
+use crate::support::tier;
 
 /// Fails once: whoever goes on must not count on what was to be written.
 #[tokio::test(flavor = "multi_thread")]
@@ -51,7 +52,7 @@ async fn fail_each(errno: i32, lasting: bool, first: usize) {
         machine.node.faults = Arc::new(Faults::of(Arc::new(left)));
         machine.told.check(&machine.node, &machine.clock, &when).await;
         panics.assert_quiet(&when);
-        after += if lasting { 2 } else { 1 };
+        after += tier::sweep_stride() * if lasting { 2 } else { 1 };
     }
     assert!(after > 150, "{after}");
 }
@@ -83,7 +84,7 @@ async fn a_read_that_fails_harms_nothing_but_what_it_was_for() {
         if reads <= after {
             break;
         }
-        after += 1;
+        after += tier::sweep_stride();
     }
     assert!(after > 10, "{after}");
 }

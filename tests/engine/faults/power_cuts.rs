@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::panics;
 use super::workload::Machine;
 use crate::support::faulty_files::Faults;
+use crate::support::tier;
 
 /// States that a cut may have left, for each of them.
 const CRASHES: u64 = 2;
@@ -23,7 +24,7 @@ async fn at_any_odd_step_it_takes_nothing_that_clients_were_told() {
 
 async fn cut_at_each_of(share: usize) {
     let panics = panics::watch();
-    let mut at = share;
+    let mut at = share * tier::sweep_stride();
     loop {
         let mut machine = Machine::new();
         machine.disk.cut_power_at(at);
@@ -41,7 +42,7 @@ async fn cut_at_each_of(share: usize) {
             machine.told.check(&machine.node, &machine.clock, &when).await;
             panics.assert_quiet(&when);
         }
-        at += SHARES;
+        at += SHARES * tier::sweep_stride();
     }
     println!("{at} changes");
     assert!(at > 150, "a life changed next to nothing: {at}");

@@ -4,6 +4,7 @@ use super::panics;
 use super::workload::Machine;
 use crate::support::broker::Life;
 use crate::support::simulated_disk::{Fault, Touch};
+use crate::support::tier;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_is_full_at_any_byte_is_waited_for() {
@@ -21,7 +22,7 @@ async fn a_disk_that_is_full_at_any_byte_is_waited_for() {
         if !full.await {
             break;
         }
-        limit += STEP_BYTES;
+        limit += STEP_BYTES * tier::sweep_stride();
     }
     assert!(limit > 2_000, "{limit}");
 }
@@ -42,7 +43,7 @@ async fn descriptors_that_run_out_at_any_file_are_waited_for() {
         if !hit.await {
             break;
         }
-        after += 1;
+        after += tier::sweep_stride();
     }
     assert!(after > 50, "{after}");
 }

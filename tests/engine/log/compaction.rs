@@ -28,6 +28,7 @@ use crate::support::consumer::consume;
 use crate::support::logs::{NOW, open_args, read_all};
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
+use crate::support::tier;
 
 const SEEDS: u64 = 30;
 const STEPS: usize = 90;
@@ -457,8 +458,7 @@ impl World {
 
 #[test]
 fn a_compacted_log_does_what_its_model_does() {
-    println!("seeds 0..{SEEDS}");
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         let mut world = World::new(seed);
         let mut log = Log::open(world.args(StartMode::Clean, Offset::ZERO)).expect("opens");
         for _ in 0..STEPS {
@@ -520,7 +520,7 @@ fn a_power_cut_at_any_step_of_a_round_leaves_the_log_whole() {
             if finished {
                 break;
             }
-            operations += 1;
+            operations += tier::sweep_stride();
         }
         all_operations += operations;
     }
@@ -531,8 +531,7 @@ fn a_power_cut_at_any_step_of_a_round_leaves_the_log_whole() {
 #[test]
 fn gaps_that_the_cleaner_left_are_no_losses_under_another_policy() {
     const SEEDS: u64 = 20;
-    println!("seeds 0..{SEEDS}");
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         let (mut world, mut log) = dirty(seed);
         world.clean(&mut log).expect("the disk works");
         let (log_start, log_end) = (log.view().log_start, log.view().log_end);

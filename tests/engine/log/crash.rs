@@ -16,6 +16,7 @@ use crate::support::batches::{Sender, batch, checked, marker, one};
 use crate::support::logs::{NOW, bytes_of, limit, open_args, read_all};
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
+use crate::support::tier;
 
 const LIVES: u64 = 4;
 const STEPS: usize = 40;
@@ -249,10 +250,10 @@ fn live_and_crash(seed: u64) {
 }
 
 fn seeds() -> Range<u64> {
-    let seeds = std::env::var("HIGHWATER_SEEDS");
-    let seeds = seeds.map_or(SEEDS, |text| text.parse().expect("a number"));
-    println!("seeds 0..{seeds}");
-    0..seeds
+    match std::env::var("HIGHWATER_SEEDS") {
+        Ok(count) => 0..count.parse().expect("HIGHWATER_SEEDS is a number"),
+        Err(_) => tier::seeds(SEEDS),
+    }
 }
 
 #[test]

@@ -16,6 +16,7 @@ use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::logs::{NOW, open_args, read_all, topic_id};
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
+use crate::support::tier;
 
 const SEEDS: u64 = 60;
 
@@ -184,7 +185,7 @@ fn assert_opens_as(disk: &SimulatedDisk, kept: &State) {
 
 #[test]
 fn a_completed_copy_is_the_log_in_every_byte_and_the_log_goes_on_in_it() {
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);
@@ -217,7 +218,7 @@ fn a_completed_copy_is_the_log_in_every_byte_and_the_log_goes_on_in_it() {
 
 #[test]
 fn indexes_snapshots_and_epochs_of_the_copy_are_those_of_the_log() {
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);
@@ -251,7 +252,7 @@ fn indexes_snapshots_and_epochs_of_the_copy_are_those_of_the_log() {
 
 #[test]
 fn a_power_cut_takes_nothing_from_a_completed_copy() {
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);
@@ -265,7 +266,7 @@ fn a_power_cut_takes_nothing_from_a_completed_copy() {
 
 #[test]
 fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);
@@ -298,7 +299,7 @@ fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
 
 #[test]
 fn what_a_failed_sync_has_left_in_the_page_cache_is_copied_again() {
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);
@@ -324,7 +325,7 @@ fn what_a_failed_sync_has_left_in_the_page_cache_is_copied_again() {
 
 #[test]
 fn a_target_without_room_or_that_fails_leaves_the_log_as_it_is() {
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);

@@ -14,6 +14,7 @@ use crate::support::batches::{Sender, batch, checked};
 use crate::support::logs::{NOW, bytes_of, open_args};
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
+use crate::support::tier;
 
 const SEEDS: u64 = 25;
 const STEPS: usize = 60;
@@ -323,8 +324,7 @@ impl Model {
 
 #[test]
 fn the_log_does_what_its_model_does() {
-    println!("seeds 0..{SEEDS}");
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         let mut model = Model::new(seed);
         let mut log = Log::open(model.args(StartMode::Clean)).expect("opens");
         for _ in 0..STEPS {

@@ -19,6 +19,7 @@ use crate::support::consumer::Skipping;
 use crate::support::logs::{self, NOW, bytes_of, open_args};
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
+use crate::support::tier;
 
 const SEEDS: u64 = 40;
 const STEPS: usize = 120;
@@ -303,8 +304,7 @@ fn append_marker(log: &mut Log, marker: &Marker) -> Result<i64, AppendError> {
 
 #[test]
 fn consumers_find_what_was_committed_and_nothing_else() {
-    println!("seeds 0..{SEEDS}");
-    for seed in 0..SEEDS {
+    for seed in tier::seeds(SEEDS) {
         let mut model = Model::new(seed);
         let mut log = model.open(StartMode::Clean);
         for _ in 0..STEPS {

@@ -9,6 +9,7 @@ use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 
+use crate::harness::free_address;
 use crate::support::data_directories::DataDirectories;
 use crate::support::process::Process;
 
@@ -196,9 +197,7 @@ fn only_committed_records_are_shown_unless_the_others_are_asked_for() {
 #[test]
 fn following_goes_on_after_a_restart_of_the_broker() {
     let directory = DataDirectories::one();
-    // Below the range of outgoing connections, so that nothing takes it while the broker is down.
-    let port = (24_700..24_800).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    let address = format!("127.0.0.1:{}", port.unwrap());
+    let address = free_address();
     let broker = Process::start_on(directory.path(), &address);
     run("produce t", &address, b"before\n");
     let mut consumer = spawn("consume t --follow --max 2", &address);

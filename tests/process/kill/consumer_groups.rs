@@ -17,29 +17,33 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 use highwater::env::Random as _;
 
 use crate::harness::{
-    BrokerProcess, PATIENCE, config, create_topic, free_port, group_client, seeded, send,
+    BrokerProcess, PATIENCE, config, create_topic, free_address, group_client, seeded, send,
 };
 use crate::support::data_directories::DataDirectories;
 use crate::support::isolation::rerun_current_test;
+use crate::support::tier::short_or_long;
 
 const TOPIC: &str = "shared";
 const GROUP: &str = "killed-group";
 const PARTITIONS: i32 = 6;
 const CONSUMERS: usize = 3;
-const ROUNDS: u64 = 8;
-const SESSION_MS: &str = "6000";
 
 /// Holds the broker's address in a consumer process.
 const CHILD: &str = "HIGHWATER_TEST_CONSUMER";
 
 #[test]
 fn classic_consumers_lose_neither_records_nor_commits_over_kills() {
-    run("classic", 25_000);
+    run("classic");
 }
 
 #[test]
 fn consumers_of_the_new_protocol_lose_neither_records_nor_commits_over_kills() {
-    run("consumer", 28_000);
+    run("consumer");
+}
+
+/// The group waits this long for each killed consumer.
+fn session_timeout_ms() -> &'static str {
+    short_or_long("3000", "6000")
 }
 
 /// The main function of a consumer process.
@@ -48,7 +52,8 @@ fn consume_until_killed(address: &str, protocol: &str) -> ! {
     config.set("group.id", GROUP).set("group.protocol", protocol);
     config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
     if protocol == "classic" {
-        config.set("session.timeout.ms", SESSION_MS).set("heartbeat.interval.ms", "500");
+        config.set("session.timeout.ms", session_timeout_ms());
+        config.set("heartbeat.interval.ms", "500");
     }
     let consumer: BaseConsumer = config.create().expect("a consumer");
     consumer.subscribe(&[TOPIC]).expect("a subscription");
@@ -84,16 +89,18 @@ fn commit(consumer: &BaseConsumer) {
     }
 }
 
-fn run(protocol: &'static str, first_port: u16) {
+fn run(protocol: &'static str) {
     if let Ok(address) = std::env::var(CHILD) {
         consume_until_killed(&address, protocol);
     }
     let random = seeded();
     let data = DataDirectories::one();
-    let address = format!("127.0.0.1:{}", free_port(first_port));
+    let address = free_address();
+    let session_ms = session_timeout_ms();
     let settings = [
-        format!("group.consumer.min.session.timeout.ms={SESSION_MS}"),
-        format!("group.consumer.session.timeout.ms={SESSION_MS}"),
+        format!("group.min.session.timeout.ms={session_ms}"),
+        format!("group.consumer.min.session.timeout.ms={session_ms}"),
+        format!("group.consumer.session.timeout.ms={session_ms}"),
         "group.consumer.min.heartbeat.interval.ms=500".to_owned(),
         "group.consumer.heartbeat.interval.ms=500".to_owned(),
     ];
@@ -103,7 +110,8 @@ fn run(protocol: &'static str, first_port: u16) {
     let mut consumers: Vec<Program> =
         (0..CONSUMERS).map(|_| Program::start(&address, &seen)).collect();
     let load = Load::start(&address);
-    for round in 0..ROUNDS {
+    let rounds = short_or_long(2, 8);
+    for round in 0..rounds {
         seen.wait_for_more(500 + random.next_u64() % 1_500);
         if round % 2 == 0 {
             let victim = usize::try_from(random.next_u64() % CONSUMERS as u64).expect("small");
@@ -120,7 +128,7 @@ fn run(protocol: &'static str, first_port: u16) {
     let acknowledged = seen.committed();
     drop(consumers);
     assert_commits_cover(&address, &acknowledged);
-    println!("{protocol}: {} records over {ROUNDS} kills", sent.values().sum::<i64>());
+    println!("{protocol}: {} records over {rounds} kills", sent.values().sum::<i64>());
 }
 
 /// A consumer program; dropped, it is killed.

@@ -7,7 +7,7 @@ use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::harness::{
-    BrokerProcess, PATIENCE, committed_offset, create_topic, free_port, group_client,
+    BrokerProcess, PATIENCE, committed_offset, create_topic, free_address, group_client,
 };
 use crate::support::data_directories::DataDirectories;
 
@@ -23,9 +23,9 @@ struct Machine {
 
 impl Machine {
     /// With two topics, and groups that have an offset in each.
-    fn with_groups(first_port: u16, groups: &[&str]) -> Self {
+    fn with_groups(groups: &[&str]) -> Self {
         let data = DataDirectories::one();
-        let address = format!("127.0.0.1:{}", free_port(first_port));
+        let address = free_address();
         let broker = start(data.path(), &address);
         TOPICS.iter().for_each(|topic| create_topic(&address, topic, 1));
         groups.iter().for_each(|group| commit(&address, group, 5));
@@ -80,7 +80,7 @@ fn commit(address: &str, group: &str, offset: i64) {
 
 #[test]
 fn a_deleted_group_does_not_come_back() {
-    let mut machine = Machine::with_groups(22_000, &["a", "b", "c", "d", "e"]);
+    let mut machine = Machine::with_groups(&["a", "b", "c", "d", "e"]);
     machine.succeeds(&["group", "delete", "a", "b", "c"]);
     assert!(!machine.highwater(&["group", "delete", "b"]).status.success(), "it is gone");
     for _ in 0..2 {
@@ -98,7 +98,7 @@ fn a_deleted_group_does_not_come_back() {
 
 #[test]
 fn deleted_offsets_do_not_come_back() {
-    let mut machine = Machine::with_groups(22_400, &["g"]);
+    let mut machine = Machine::with_groups(&["g"]);
     machine.succeeds(&["group", "delete-offsets", "g", "--topic", "returns"]);
     for _ in 0..2 {
         assert_eq!(machine.committed("g"), [Some(5), None]);
@@ -108,7 +108,7 @@ fn deleted_offsets_do_not_come_back() {
 
 #[test]
 fn a_topic_that_is_made_anew_does_not_get_the_offsets_of_the_old_one() {
-    let mut machine = Machine::with_groups(22_800, &["g"]);
+    let mut machine = Machine::with_groups(&["g"]);
     machine.succeeds(&["topic", "delete", "returns"]);
     machine.kill_and_restart();
     create_topic(&machine.address, "returns", 1);

@@ -15,10 +15,10 @@ use rdkafka::{ClientContext, Message, Offset, TopicPartitionList};
 
 use highwater::env::Random as _;
 
-use crate::harness::{BrokerProcess, PATIENCE, config, create_topic, free_port, seeded, send};
+use crate::harness::{BrokerProcess, PATIENCE, config, create_topic, free_address, seeded, send};
 use crate::support::data_directories::DataDirectories;
+use crate::support::tier::short_or_long;
 
-const ROUNDS: u64 = 60;
 const PARTITIONS: usize = 4;
 /// Most records on their way at once.
 const OUTSTANDING_MAX: u64 = 2000;
@@ -32,12 +32,13 @@ const SETTINGS: [&str; 2] =
 fn acknowledged_records_survive_kill_9_in_order_and_once() {
     let random = seeded();
     let data = DataDirectories::one();
-    let address = format!("127.0.0.1:{}", free_port(20_000));
+    let address = free_address();
     let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
     create_topic(&address, TOPIC, PARTITIONS as i32);
     let seen = Arc::new(Seen::default());
     let load = Load::start(&address, Arc::clone(&seen));
-    for round in 0..ROUNDS {
+    let rounds = short_or_long(10, 60);
+    for round in 0..rounds {
         let more = 1 + random.next_u64() % 3000;
         seen.wait_for_more(more, || broker.assert_alive(round));
         broker.kill();
@@ -51,7 +52,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
     let acknowledged = seen.state.lock().expect("no panic").acknowledged.clone();
     assert_eq!(acknowledged, sent, "every record is acknowledged in the end");
     assert_log_is_exactly(&address, &sent);
-    println!("{} records over {ROUNDS} kills", sent.iter().sum::<u64>());
+    println!("{} records over {rounds} kills", sent.iter().sum::<u64>());
 }
 
 /// What the producer has been told so far.

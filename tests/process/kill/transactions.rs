@@ -13,9 +13,10 @@ use std::time::Duration;
 use highwater::env::{Random as _, SeededRandom};
 
 use crate::harness::{
-    BrokerProcess, committed_offset, create_topic, free_port, group_client, seeded,
+    BrokerProcess, committed_offset, create_topic, free_address, group_client, seeded,
 };
 use crate::support::data_directories::DataDirectories;
+use crate::support::tier::short_or_long;
 use crate::transactional::producers::{End, GROUP, Producer, SOURCE, V1};
 use crate::transactional::reader::{Log, Reader};
 use crate::transactional::version2::V2;
@@ -27,7 +28,6 @@ const RECORDS: i32 = 36;
 const BYSTANDER: &str = "bystander";
 /// Rounds over which a transaction of the bystander stays open.
 const BYSTANDER_ROUNDS: usize = 5;
-const ROUNDS: usize = 3 * MOMENTS.len();
 /// Most time from the call that ends a transaction to the kill: an end takes a few milliseconds.
 const END_MICROS_MAX: u64 = 6_000;
 
@@ -59,19 +59,19 @@ const MOMENTS: [Moment; 6] = [
 
 #[test]
 fn a_transaction_ends_as_a_whole_wherever_the_broker_is_killed() {
-    run::<V1>(23_000);
+    run::<V1>();
 }
 
 #[test]
 fn so_does_one_of_version_2() {
-    run::<V2>(25_500);
+    run::<V2>();
 }
 
-fn run<P: Producer>(lowest_port: u16) {
+fn run<P: Producer>() {
     let data = DataDirectories::one();
-    let address = format!("127.0.0.1:{}", free_port(lowest_port));
+    let address = free_address();
     let mut run = Run::<P>::start(data.path(), address, seeded());
-    for round in 0..ROUNDS {
+    for round in 0..short_or_long(1, 3) * MOMENTS.len() {
         let moment = MOMENTS[round % MOMENTS.len()];
         println!("round {round}: {moment:?}");
         run.round(round, moment);

@@ -8,11 +8,11 @@ use highwater::log::compress::Compression;
 use highwater::types::Timestamp;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 
-use super::clients::{fetch_everything, produce_batch, produce_request};
 use super::limit::MemoryLimit;
 use super::{LIMIT_BYTES, MACHINE, PARTITIONS, start_within};
 use crate::harness::{PATIENCE, create_topic};
 use crate::support::raw::Connection;
+use crate::support::requests::{fetch_request, produce_batch, produce_request};
 
 const TOPIC: &str = "crowd";
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -20,7 +20,7 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 
 #[test]
 fn fetches_that_wait_one_behind_the_other_do_not_kill_it() {
-    let fetch = fetch_everything(TOPIC);
+    let fetch = fetch_request(TOPIC, PARTITIONS);
     survives(150, |crowd| {
         for connection in crowd.iter_mut() {
             (0..40).for_each(|_| connection.send(12, &fetch).unwrap());
@@ -50,7 +50,7 @@ fn readers_that_stop_each_in_another_old_batch_do_not_kill_it() {
         for _ in 0..crowd.len() {
             assert_eq!(produce_together(&mut crowd[..1], &produce), [0]);
         }
-        let mut fetch = fetch_everything(TOPIC).with_max_bytes(1);
+        let mut fetch = fetch_request(TOPIC, PARTITIONS).with_max_bytes(1);
         for (offset, connection) in (0..).zip(crowd) {
             fetch.topics[0].partitions[0].fetch_offset = offset;
             connection.send(12, &fetch).unwrap();

@@ -9,9 +9,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater::env::{Random, SeededRandom};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::StrBytes;
 use rdkafka::ClientContext;
 use rdkafka::Message;
@@ -24,8 +21,8 @@ use rdkafka::producer::{
 use super::PARTITIONS;
 use super::ledger::{Ledger, TO_BE_ABORTED, digest};
 use crate::harness::{PATIENCE, config};
-use crate::support::batches::batch;
-use crate::support::raw::Connection;
+use crate::support::raw::{self, Connection};
+use crate::support::requests::{fetch_request, produce_request};
 
 const IDEMPOTENT: usize = 60;
 const TRANSACTIONAL: usize = 20;
@@ -239,19 +236,6 @@ fn until_done(what: &str, step: impl Fn() -> Result<(), KafkaError>) {
     }
 }
 
-pub(crate) fn produce_request(topic: &str, partition: i32, value: Bytes) -> ProduceRequest {
-    produce_batch(topic, partition, batch(&[(&value, 1_700_000_000_000)], None))
-}
-
-pub(crate) fn produce_batch(topic: &str, partition: i32, records: Vec<u8>) -> ProduceRequest {
-    let data =
-        PartitionProduceData::default().with_index(partition).with_records(Some(records.into()));
-    let topic = TopicProduceData::default()
-        .with_name(StrBytes::from_string(topic.to_owned()).into())
-        .with_partition_data(vec![data]);
-    ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic])
-}
-
 /// One large batch after the other, each of which is answered or its connection closed.
 fn large(shared: &Shared, number: usize) {
     let random = SeededRandom::new(2_000 + number as u64);
@@ -276,26 +260,9 @@ fn large(shared: &Shared, number: usize) {
     }
 }
 
-pub(crate) fn fetch_everything(topic: &str) -> FetchRequest {
-    let partition = |index| {
-        FetchPartition::default()
-            .with_partition(index)
-            .with_fetch_offset(0)
-            .with_partition_max_bytes(8 << 20)
-    };
-    let asked = FetchTopic::default()
-        .with_topic(StrBytes::from_string(topic.to_owned()).into())
-        .with_partitions((0..PARTITIONS).map(partition).collect());
-    FetchRequest::default()
-        .with_max_wait_ms(500)
-        .with_min_bytes(1)
-        .with_max_bytes(50 << 20)
-        .with_topics(vec![asked])
-}
-
 /// Asks for 50 MiB and takes them at 100 KiB a second.
 fn slow_reader(shared: &Shared, _number: usize) {
-    let request = crate::support::raw::frame(12, &fetch_everything(&shared.topic));
+    let request = raw::frame(12, &fetch_request(&shared.topic, PARTITIONS));
     let mut buffer = vec![0; 10_000];
     while !shared.is_over() {
         let Some(mut stream) = shared.connect() else { continue };
@@ -316,7 +283,7 @@ fn slow_reader(shared: &Shared, _number: usize) {
 
 /// Asks for everything as often as the broker takes it, and reads no answer.
 fn reads_nothing(shared: &Shared, _number: usize) {
-    let request = crate::support::raw::frame(12, &fetch_everything(&shared.topic));
+    let request = raw::frame(12, &fetch_request(&shared.topic, PARTITIONS));
     let Some(mut stream) = shared.connect() else { return };
     while !shared.is_over() && stream.write_all(&request).is_ok() {}
     shared.pause(Duration::from_secs(86_400));
@@ -325,10 +292,7 @@ fn reads_nothing(shared: &Shared, _number: usize) {
 /// A large request that never gets whole.
 fn byte_a_second(shared: &Shared, number: usize) {
     let value = Bytes::from(vec![7; LARGE_BYTES]);
-    let request = crate::support::raw::frame(
-        9,
-        &produce_request(&shared.topic, number as i32 % PARTITIONS, value),
-    );
+    let request = raw::frame(9, &produce_request(&shared.topic, number as i32 % PARTITIONS, value));
     let Some(mut stream) = shared.connect() else { return };
     for byte in &request {
         if shared.is_over() || stream.write_all(&[*byte]).is_err() {

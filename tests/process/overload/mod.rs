@@ -2,8 +2,8 @@
 //! anything that it acknowledged.
 //!
 //! ```text
-//! cargo test --release --test overload -- --nocapture                           # seconds
-//! HIGHWATER_OVERLOAD_ROUNDS=100 cargo test --release --test overload -- --nocapture
+//! cargo test --release --test process overload:: -- --nocapture                           # seconds
+//! HIGHWATER_OVERLOAD_ROUNDS=100 cargo test --release --test process overload:: -- --nocapture
 //! ```
 //!
 //! The limit is a control group's where this process may make one (root, in most containers): above it the kernel kills, page
@@ -13,7 +13,6 @@ mod amplification;
 mod clients;
 mod ledger;
 mod limit;
-mod probe;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,15 +23,16 @@ use ledger::Ledger;
 use limit::MemoryLimit;
 use parking_lot::Mutex;
 
-use crate::harness::create_topic;
+use crate::harness::{PATIENCE, create_topic};
 use crate::support::process::Process;
+use crate::support::raw::Connection;
+use crate::support::requests::produce_request;
+use crate::support::tier::short_or_long;
 
 const LIMIT_BYTES: u64 = 64 << 20;
 /// Given where there is no group: in one the broker finds by itself what it may take.
 const BUDGET: &str = "24MiB";
 const PARTITIONS: i32 = 64;
-/// Of load, in each round.
-const ROUND: Duration = Duration::from_secs(8);
 
 /// Each test loads all of the machine or measures it, so they take turns.
 static MACHINE: Mutex<()> = Mutex::new(());
@@ -63,7 +63,8 @@ fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_i
         create_topic(&address, &topic, PARTITIONS);
         let ledger = Arc::new(Ledger::default());
         let clients = Clients::start(&address, &topic, &ledger);
-        std::thread::sleep(ROUND);
+        // The duration of the load, not a wait for an event.
+        std::thread::sleep(Duration::from_secs(short_or_long(2, 8)));
         assert_eq!(broker.ended(), None, "round {round}: {}", limit.tell(broker.id()));
         let told = clients.stop();
         assert_eq!(broker.ended(), None, "round {round}: {}", limit.tell(broker.id()));
@@ -77,21 +78,29 @@ fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_i
     assert_eq!(broker.wait(), Some(0), "a clean stop");
 }
 
+/// `benches/wall_time.rs` bounds the latency in the same situation.
 #[test]
-fn clients_that_read_nothing_or_send_a_byte_a_second_cost_others_nothing() {
+fn clients_that_read_nothing_or_send_a_byte_a_second_do_not_block_others() {
     let _machine = MACHINE.lock();
     let directory = tempfile::tempdir().unwrap();
     let mut broker = Process::start(directory.path(), &[("RUST_LOG", "error")]);
     let address = broker.address().to_string();
     create_topic(&address, "probe", 1);
     create_topic(&address, "silent", PARTITIONS);
-    let alone = probe::round_trips(&address, "probe");
+    produce_single_records(&address);
     let silent = Clients::start_silent(&address, "silent");
-    let beside = probe::round_trips(&address, "probe");
+    produce_single_records(&address);
     println!("{}", silent.stop());
-    let again = probe::round_trips(&address, "probe");
-    println!("alone {alone}, beside silent clients {beside}, alone again {again}");
-    beside.assert_like([alone, again]);
+    produce_single_records(&address);
     broker.signal(libc::SIGTERM);
     assert_eq!(broker.wait(), Some(0), "a clean stop");
+}
+
+fn produce_single_records(address: &str) {
+    let mut connection = Connection::open(address, PATIENCE).unwrap();
+    let request = produce_request("probe", 0, "a short value".into());
+    for _ in 0..short_or_long(60, 300) {
+        let response = connection.call(9, &request).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
 }

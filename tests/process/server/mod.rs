@@ -5,7 +5,7 @@ mod operation;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater::app::{self, StartArgs};
 use highwater::config::{BrokerSettings, Sources, load};
@@ -134,14 +134,7 @@ fn a_second_signal_ends_at_once() {
     process.signal(libc::SIGTERM);
     // It has seen the first one when it accepts no longer.
     while TcpStream::connect(process.address()).is_ok() {}
-    let begin = Instant::now();
-    // Those of the first second count as copies of the first one.
-    while process.ended().is_none() {
-        process.signal(libc::SIGTERM);
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    assert_eq!(process.wait(), Some(1));
-    assert!(begin.elapsed() < Duration::from_secs(3), "{:?}", begin.elapsed());
+    assert_eq!(process.terminate_repeatedly(), Some(1));
     assert!(!has_clean_mark(directory.path()));
     drop(stream);
 }

@@ -1,7 +1,9 @@
 //! Runs a target on mutated seeds and reports what goes wrong so that it can be repeated.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
 
 use super::mutate::{Random, mutated};
 use crate::support::allocator::peak_of;
@@ -11,8 +13,8 @@ const SEED_VARIABLE: &str = "HIGHWATER_FUZZ_SEED";
 const CASES_DEFAULT: u64 = 1000;
 const SEED_DEFAULT: u64 = 1;
 
-/// No case takes so long, even on a busy machine without optimization.
-const TIME_MAX: Duration = Duration::from_secs(5);
+/// No case needs this much CPU time, even without optimization.
+const CPU_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A parser, wrapped so that it asserts what must hold of every input.
 pub struct Target {
@@ -48,24 +50,23 @@ pub fn fuzz(target: &Target) {
 }
 
 fn run(target: &Target, input: &[u8], case: &str) {
-    let begin = now();
+    let begin = thread_cpu_time();
     let (result, peak) = peak_of(|| catch_unwind(AssertUnwindSafe(|| (target.run)(input))));
-    let taken = now() - begin;
+    let taken = thread_cpu_time() - begin;
     let fault = match result {
         Err(_) => "panicked".to_owned(),
         Ok(Allowance(allowed)) if peak > allowed => {
             format!("held {peak} bytes where {allowed} are allowed")
         }
-        Ok(_) if taken > TIME_MAX => format!("took {taken:?}"),
+        Ok(_) if taken > CPU_TIME_MAX => format!("took {taken:?}"),
         Ok(_) => return,
     };
     let hex: String = input.iter().map(|byte| format!("{byte:02x}")).collect();
     panic!("{}: {case} {fault}; {} bytes of input: {hex}", target.name, input.len());
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures the code under test")]
-fn now() -> Instant {
-    Instant::now()
+fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().expect("CPU time is not negative")
 }
 
 fn setting(variable: &str, default: u64) -> u64 {

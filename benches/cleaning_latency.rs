@@ -2,7 +2,7 @@
 //! distinct keys is cleaned, in turns.
 //!
 //! ```text
-//! cargo build --release && cargo run --release --example beside_cleaning -- --mib 1024 --rounds 3 --durability fsync
+//! cargo bench --bench cleaning_latency -- --mib 1024 --rounds 3 --durability fsync
 //! ```
 //!
 //! A request is due every millisecond, whether or not the last ones were answered, and its time counts from then.
@@ -12,11 +12,12 @@
     missing_docs,
     clippy::disallowed_methods,
     clippy::print_stdout,
+    clippy::unwrap_used,
     reason = "a program of its own, with clocks, threads and standard output"
 )]
 
-#[path = "../tests/support/raw.rs"]
-mod raw;
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -43,7 +44,8 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, IncrementalAlterConfigsRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use raw::Connection;
+
+use self::support::raw::{self, Connection};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const RECORD_BYTES: usize = 100;
@@ -63,7 +65,10 @@ const NOT_CLEANED_YET: [(&str, &str); 4] = [
 
 #[derive(Parser)]
 struct Options {
-    #[arg(long, default_value = "target/release/highwater")]
+    /// Passed by `cargo bench`.
+    #[arg(long, hide = true)]
+    bench: bool,
+    #[arg(long, default_value = support::process::BINARY)]
     binary: PathBuf,
     /// Where the data goes; a new temporary directory unless given.
     #[arg(long, default_value = ".")]

@@ -1,0 +1,131 @@
+//! Bounds on wall time. They hold only on an idle machine, so they are not part of the tests. The
+//! benchmark prints each figure and fails if one exceeds its bound.
+//!
+//! ```text
+//! cargo bench --bench wall_time
+//! ```
+#![allow(
+    missing_docs,
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    clippy::unwrap_used,
+    reason = "a benchmark panics, prints, and uses real files, threads and clocks"
+)]
+
+#[path = "../tests/support/mod.rs"]
+mod support;
+
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kafka_protocol::messages::ApiVersionsRequest;
+
+use self::support::process::{Process, commanded};
+use self::support::raw::{self, Connection};
+use self::support::requests::{fetch_request, produce_request};
+use self::support::sparse_logs::{self, Ending};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const QUIET: &[(&str, &str)] = &[("RUST_LOG", "error")];
+
+fn main() {
+    startup_with_one_tebibyte();
+    produce_latency_with_stalled_clients();
+    exit_after_a_second_signal();
+}
+
+#[track_caller]
+fn report(name: &str, measured: Duration, bound: Duration) {
+    println!("{name}: {measured:.2?} (bound {bound:.2?})");
+    assert!(measured <= bound, "{name} exceeds its bound");
+}
+
+/// Startup with 1 TiB of segments takes at most twice as long as with tiny segments.
+fn startup_with_one_tebibyte() {
+    const SLACK: Duration = Duration::from_millis(500);
+    let (huge, tiny) = (sparse_logs::huge(), sparse_logs::tiny());
+    for ending in [Ending::CleanShutdown, Ending::Kill] {
+        let [huge, tiny] = sparse_logs::startup_costs(huge.path(), tiny.path(), ending);
+        let bound = 2 * tiny.first_response + SLACK;
+        report(&format!("first response after {ending:?}"), huge.first_response, bound);
+        let bound = 2 * tiny.all_partitions + SLACK;
+        report(&format!("all partitions served after {ending:?}"), huge.all_partitions, bound);
+    }
+}
+
+/// Clients that read nothing or send one byte a second at most double the latency of others.
+fn produce_latency_with_stalled_clients() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Process::start(directory.path(), QUIET);
+    let address = broker.address();
+    for (topic, partitions) in [("probe", "1"), ("stalled", "64")] {
+        let broker = address.to_string();
+        commanded(&["topic", "create", topic, "--partitions", partitions, "--broker", &broker], "");
+    }
+    let before = produce_latency(address);
+    let during = with_stalled_clients(address, || produce_latency(address));
+    let after = produce_latency(address);
+    for (index, (name, slack_ms)) in [("p50", 3), ("p95", 60)].into_iter().enumerate() {
+        let bound = 2 * before[index].max(after[index]) + Duration::from_millis(slack_ms);
+        report(&format!("produce {name} with 200 stalled clients"), during[index], bound);
+    }
+}
+
+/// Returns the p50 and p95 round-trip times of single records, with one request in flight.
+fn produce_latency(address: SocketAddr) -> [Duration; 2] {
+    const RECORDS: usize = 300;
+    let mut connection = Connection::open(&address.to_string(), TIMEOUT).unwrap();
+    let request = produce_request("probe", 0, Bytes::from_static(b"a short value"));
+    let round_trip = |_| {
+        let started = Instant::now();
+        let response = connection.call(9, &request).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        started.elapsed()
+    };
+    let mut times: Vec<Duration> = (0..RECORDS).map(round_trip).collect();
+    times.sort_unstable();
+    [times[RECORDS / 2], times[RECORDS * 95 / 100]]
+}
+
+/// Runs `measure` while 100 clients pipeline fetches without reading a response, and 100 send a
+/// large produce request at one byte a second.
+fn with_stalled_clients<T>(address: SocketAddr, measure: impl FnOnce() -> T) -> T {
+    let connect = || TcpStream::connect(address).unwrap();
+    let fetch = raw::frame(12, &fetch_request("stalled", 64));
+    let mut readers: Vec<_> = std::iter::repeat_with(connect).take(100).collect();
+    for reader in &mut readers {
+        reader.set_nonblocking(true).unwrap();
+        while reader.write_all(&fetch).is_ok() {}
+    }
+    let produce = raw::frame(9, &produce_request("stalled", 0, vec![7; 1_000_000].into()));
+    let mut writers: Vec<_> = std::iter::repeat_with(connect).take(100).collect();
+    let (stop, stopped) = mpsc::channel::<()>();
+    let trickle = std::thread::spawn(move || {
+        for byte in produce {
+            writers.iter_mut().for_each(|writer| _ = writer.write_all(&[byte]));
+            if stopped.recv_timeout(Duration::from_secs(1)) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+        }
+    });
+    let measured = measure();
+    drop(stop);
+    trickle.join().unwrap();
+    measured
+}
+
+/// A second SIGTERM ends a shutdown that a client is delaying by not reading its responses.
+fn exit_after_a_second_signal() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut broker = Process::start(directory.path(), QUIET);
+    let mut client = TcpStream::connect(broker.address()).unwrap();
+    client.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
+    let requests = raw::frame(0, &ApiVersionsRequest::default()).repeat(1_000);
+    while client.write_all(&requests).is_ok() {}
+    let started = Instant::now();
+    assert_eq!(broker.terminate_repeatedly(), Some(1));
+    report("exit after a second SIGTERM", started.elapsed(), Duration::from_secs(3));
+}
