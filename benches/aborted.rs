@@ -9,7 +9,7 @@
     clippy::disallowed_methods,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "a program of its own, with clocks, files and standard output"
+    reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
 #[path = "../tests/support/mod.rs"]

@@ -1,6 +1,6 @@
-//! What a batch costs on its way in: parse, checksum, walk, check, copy.
+//! The cost of a produced batch: parsing, checksum, record iteration, validation and copy.
 //!
-//! `cargo bench --bench batches`. Throughput is of the batch's bytes as stored, so divide by the records for the time of one.
+//! `cargo bench --bench batches`. Throughput is in bytes of the batch as stored.
 #![allow(missing_docs, reason = "a benchmark")]
 
 use std::hint::black_box;
@@ -22,7 +22,8 @@ use highwater::types::{LeaderEpoch, Offset, Timestamp};
 const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 const DECOMPRESSED_MAX: usize = 16 << 20;
 
-/// As load generators send: `records` values of 100 bytes, half of which compress well.
+/// Builds a batch like those of load generators: `records` values of 100 bytes, half of each
+/// compressible.
 fn batch(codec: Codec, records: usize) -> Vec<u8> {
     let compression = Compression::default_of(codec);
     let mut builder = BatchBuilder::new(BatchTemplate { compression, ..BatchTemplate::default() });
@@ -68,15 +69,17 @@ fn plain(criterion: &mut Criterion) {
             b.iter(|| check_batch(black_box(&bytes), &trusting, NOW).is_ok())
         });
         let checked = check_batch(&bytes, &rules, NOW).expect("a good batch");
-        let mut room = vec![0; bytes.len()];
+        let mut buffer = vec![0; bytes.len()];
         group.bench_function("write", |b| {
-            b.iter(|| checked.write_to(black_box(&mut room), Offset::new(7), LeaderEpoch::new(1)));
+            b.iter(|| {
+                checked.write_to(black_box(&mut buffer), Offset::new(7), LeaderEpoch::new(1))
+            });
         });
         group.finish();
     }
 }
 
-/// 600 records in each codec: checked, and read.
+/// Validates and reads 600 records in each codec.
 fn packed(criterion: &mut Criterion) {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let bytes = batch(codec, 600);

@@ -1,20 +1,22 @@
-//! What a cleaning costs beside a copy of the same bytes: a log of 100-byte records, a tenth of them with a key of their own.
+//! The cost of compaction compared with a copy of the same bytes, on a log of 100-byte records with
+//! one distinct key per ten records.
 //!
 //! ```text
 //! cargo bench --bench cleaning -- --mib 1024
 //! cargo bench --bench cleaning -- --keys 10000000 --rounds 1
 //! ```
 //!
-//! `--keys` writes that many records, each with a key of its own, and gives the cleaner the memory that it has at the default
-//! `highwater.memory.bytes`.
+//! `--keys` writes that many records with distinct keys, and gives the cleaner the memory that it
+//! has at the default `highwater.memory.bytes`.
 //!
-//! Not a criterion bench: one round moves more than a cache holds, and the copy beside it takes the drift of the machine out.
-//! Both figures are bytes read and written for each second; both end with a sync.
+//! This does not use criterion: one round moves more data than a cache holds, and the copy in the
+//! same round cancels out the machine's drift. Both figures are bytes read and written per second,
+//! and both include a final sync.
 #![allow(
     missing_docs,
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "a program of its own, with clocks, files and standard output"
+    reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
 use std::borrow::Cow;
@@ -40,12 +42,12 @@ use highwater::types::{LeaderEpoch, Offset, Timestamp, Uuid};
 
 const RECORD_BYTES: usize = 100;
 const KEY_BYTES: usize = 16;
-/// As a producer with the default `batch.size` sends them.
+/// Records in a batch of a producer with the default `batch.size`.
 const BATCH_RECORDS: usize = 140;
-/// One key for so many records.
 const RECORDS_PER_KEY: u64 = 10;
 const SEGMENT_BYTES: i32 = 128 << 20;
-/// The defaults of `log.cleaner.dedupe.buffer.size` and of a thread's half of `log.cleaner.io.buffer.size`.
+/// The defaults of `log.cleaner.dedupe.buffer.size` and of a thread's half of
+/// `log.cleaner.io.buffer.size`.
 const MAP_BYTES: usize = 128 << 20;
 /// The cleaner's pool at the default `highwater.memory.bytes`; the map gets five eighths of it.
 const DEFAULT_POOL_BYTES: usize = 64 << 20;
@@ -98,7 +100,7 @@ fn cpu() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
-/// How long something took, and the CPU time of it.
+/// The wall time and CPU time of an operation.
 #[derive(Clone, Copy)]
 struct Cost {
     wall: Duration,
@@ -116,9 +118,9 @@ fn rate(bytes: u64, time: Duration) -> f64 {
 }
 
 fn cost<T>(work: impl FnOnce() -> T) -> (T, Cost) {
-    let (began, before) = (Instant::now(), cpu());
+    let (started, before) = (Instant::now(), cpu());
     let done = work();
-    (done, Cost { wall: began.elapsed(), cpu: cpu() - before })
+    (done, Cost { wall: started.elapsed(), cpu: cpu() - before })
 }
 
 fn option(name: &str) -> Option<u64> {
@@ -173,7 +175,7 @@ fn fill(log: &mut Log, bytes: u64, codec: Codec) {
         }
         append(log, &builder.build().expect("a small batch"));
     }
-    // Sealed by the first batch that does not fit.
+    // Roll the last full segment by appending a batch that does not fit.
     log.set_settings(Arc::new(TopicSettings { segment_bytes: 1, ..settings() }));
     append(log, &builder_of_one().build().expect("a small batch"));
     log.set_settings(Arc::new(settings()));
@@ -219,7 +221,7 @@ fn clean(log: &mut Log) -> Tally {
     round.tally()
 }
 
-/// Copies the sealed segments, as `cp` does, and syncs the copies; how many bytes.
+/// Copies the sealed segments as `cp` does and syncs the copies. Returns the number of bytes.
 fn copy(from: &Path, to: &Path) -> io::Result<u64> {
     fs::create_dir(to)?;
     let mut names: Vec<_> = fs::read_dir(from)?

@@ -1,19 +1,20 @@
-//! What producers feel of the cleaner: round trips at a fixed rate, alone and while 1 GiB of 100-byte records with a tenth of
-//! distinct keys is cleaned, in turns.
+//! The cleaner's effect on produce latency: round trips at a fixed rate, alternately without the
+//! cleaner and while it compacts 1 GiB of 100-byte records with one distinct key per ten records.
 //!
 //! ```text
 //! cargo bench --bench cleaning_latency -- --mib 1024 --rounds 3 --durability fsync
 //! ```
 //!
-//! A request is due every millisecond, whether or not the last ones were answered, and its time counts from then.
-//! One stall of the disk of a tenth of a second decides the p99 of the round that it meets, on either side: so the last lines give the
-//! median of the rounds, the same for two times alone, which is what the machine does by itself, and the percentiles of all requests.
+//! A request is due every millisecond regardless of earlier responses, and its latency counts from
+//! that time. A single disk stall of 100 ms determines the p99 of its round, with or without the
+//! cleaner. The last lines therefore report the median ratio over the rounds, the same ratio for
+//! two runs without the cleaner (the machine's noise), and the percentiles of all requests.
 #![allow(
     missing_docs,
     clippy::disallowed_methods,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "a program of its own, with clocks, threads and standard output"
+    reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
 #[path = "../tests/support/mod.rs"]
@@ -47,19 +48,19 @@ use kafka_protocol::protocol::StrBytes;
 
 use self::support::raw::{self, Connection};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const RECORD_BYTES: usize = 100;
 const KEY_BYTES: usize = 16;
 const RECORDS_PER_KEY: u64 = 10;
 const BATCH_RECORDS: usize = 1_000;
-/// Produce requests each second, and the records in each.
+/// Produce requests per second, and the records in each.
 const RATE: u32 = 1_000;
 const BURST: usize = 20;
 const NOT_CLEANED_YET: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("segment.bytes", "134217728"),
     ("min.cleanable.dirty.ratio", "1.0"),
-    // What one round leaves is not removed in the midst of a later one, where it would meet either side by chance.
+    // Keeps the files of one round from being deleted during a later measurement.
     ("file.delete.delay.ms", "86400000"),
 ];
 
@@ -70,7 +71,7 @@ struct Options {
     bench: bool,
     #[arg(long, default_value = support::process::BINARY)]
     binary: PathBuf,
-    /// Where the data goes; a new temporary directory unless given.
+    /// Parent of the broker's temporary data directory.
     #[arg(long, default_value = ".")]
     directory: PathBuf,
     #[arg(long, default_value = "fsync")]
@@ -79,8 +80,8 @@ struct Options {
     mib: u64,
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// In front of each comparison: within 20 s the log that was filled gives its reserved room back, which may stall a disk that is
-    /// mounted with `discard`, and would meet either side by chance.
+    /// Pause before each comparison. The filled log releases its preallocated space within 20 s,
+    /// which can stall a disk mounted with `discard` and distort either measurement.
     #[arg(long, default_value_t = 25)]
     rest_seconds: u64,
 }
@@ -91,37 +92,37 @@ fn main() -> io::Result<()> {
     let broker = Broker::start(&options, directory.path())?;
     let mut connection = broker.connect()?;
     create(&mut connection, "probe", &[])?;
-    let (mut ratios, mut by_chance) = (Vec::new(), Vec::new());
-    let (mut all_alone, mut all_beside) = (Load::default(), Load::default());
+    let (mut ratios, mut noise) = (Vec::new(), Vec::new());
+    let (mut all_alone, mut all_cleaning) = (Load::default(), Load::default());
     for round in 0..options.rounds {
         let topic = format!("compacted-{round}");
         create(&mut connection, &topic, &NOT_CLEANED_YET)?;
         fill(&mut connection, &topic, options.mib << 20)?;
         thread::sleep(Duration::from_secs(options.rest_seconds));
         let (before, alone) = (Load::alone(&broker)?, Load::alone(&broker)?);
-        let (cpu, began) = (broker.cpu()?, Instant::now());
-        let beside = Load::during(&broker, || {
+        let (cpu, started) = (broker.cpu()?, Instant::now());
+        let cleaning = Load::during(&broker, || {
             set(&mut connection, &topic, "min.cleanable.dirty.ratio", "0.0")?;
             wait_until_cleaned(directory.path(), &topic)
         })?;
-        let (took, cpu) = (began.elapsed().as_secs_f64(), broker.cpu()? - cpu);
-        let ratio = beside.millis(99) / alone.millis(99);
+        let (took, cpu) = (started.elapsed().as_secs_f64(), broker.cpu()? - cpu);
+        let ratio = cleaning.millis(99) / alone.millis(99);
         println!(
             "round {round}: {} MiB cleaned in {took:.2} s, broker CPU {cpu:.2} s",
             options.mib
         );
         println!(
-            "round {round}: alone {alone}; while it cleans {beside}; p99 {ratio:.2} times as high"
+            "round {round}: alone {alone}; while it cleans {cleaning}; p99 {ratio:.2} times as high"
         );
         ratios.push(ratio);
-        by_chance.push(alone.millis(99) / before.millis(99));
+        noise.push(alone.millis(99) / before.millis(99));
         all_alone.add(alone);
-        all_beside.add(beside);
+        all_cleaning.add(cleaning);
     }
     if options.rounds > 0 {
         println!("p99 while it cleans, by p99 alone: {}", median(ratios));
-        println!("p99 alone, by p99 alone just before: {}", median(by_chance));
-        println!("all rounds: alone {all_alone}; while it cleans {all_beside}");
+        println!("p99 alone, by p99 alone just before: {}", median(noise));
+        println!("all rounds: alone {all_alone}; while it cleans {all_cleaning}");
     }
     Ok(())
 }
@@ -131,7 +132,7 @@ fn median(mut ratios: Vec<f64>) -> String {
     format!("{:.2} in the median of {ratios:.2?}", ratios[ratios.len() / 2])
 }
 
-/// A broker that was started for this.
+/// The broker process under test.
 struct Broker {
     process: Child,
     address: String,
@@ -155,7 +156,7 @@ impl Broker {
             .stdout(Stdio::null())
             .spawn()?;
         let broker = Self { process, address, metrics };
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while TcpStream::connect(&broker.address).is_err() {
             assert!(Instant::now() < end, "no broker on {}", broker.address);
             thread::sleep(Duration::from_millis(5));
@@ -164,7 +165,7 @@ impl Broker {
     }
 
     fn connect(&self) -> io::Result<Connection> {
-        Connection::open(&self.address, PATIENCE)
+        Connection::open(&self.address, TIMEOUT)
     }
 
     fn metric(&self, name: &str) -> io::Result<f64> {
@@ -189,14 +190,14 @@ impl Drop for Broker {
     }
 }
 
-/// Without asking the broker, which would be load of another kind.
+/// Watches the checkpoint file, because requests to the broker would add load.
 fn wait_until_cleaned(directory: &Path, topic: &str) -> io::Result<()> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !fs::read_to_string(directory.join("cleaner-offset-checkpoint"))
         .is_ok_and(|cleaned| cleaned.contains(topic))
     {
         if Instant::now() > end {
-            return Err(io::Error::other(format!("{topic} is not cleaned after {PATIENCE:?}")));
+            return Err(io::Error::other(format!("{topic} is not cleaned after {TIMEOUT:?}")));
         }
         thread::sleep(Duration::from_millis(20));
     }
@@ -248,7 +249,7 @@ fn produce(topic: &str, batch: Bytes) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic])
 }
 
-/// Records with a key among `keys`, or with none.
+/// Builds a batch whose keys are drawn from `0..keys`, or are null.
 fn batch(random: &SeededRandom, records: usize, keys: Option<u64>) -> Bytes {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let now = Timestamp::new(now.unwrap_or_default().as_millis() as i64);
@@ -269,18 +270,18 @@ fn fill(connection: &mut Connection, topic: &str, bytes: u64) -> io::Result<()> 
     let keys = bytes / RECORD_BYTES as u64 / RECORDS_PER_KEY;
     for _ in 0..bytes / (RECORD_BYTES * BATCH_RECORDS) as u64 {
         let request = produce(topic, batch(&random, BATCH_RECORDS, Some(keys)));
-        let answer = connection.call(9, &request)?;
-        expect_none(answer.responses[0].partition_responses[0].error_code, "Produce")?;
+        let response = connection.call(9, &request)?;
+        expect_none(response.responses[0].partition_responses[0].error_code, "Produce")?;
     }
     Ok(())
 }
 
-/// The times of requests at a fixed rate, shortest first.
+/// Latencies of requests sent at a fixed rate, in ascending order.
 #[derive(Default)]
 struct Load(Vec<Duration>);
 
 impl Load {
-    /// For about as long as a cleaning takes.
+    /// Measures without the cleaner, for about as long as a compaction takes.
     fn alone(broker: &Broker) -> io::Result<Self> {
         Self::during(broker, || {
             thread::sleep(Duration::from_secs(10));
@@ -288,20 +289,20 @@ impl Load {
         })
     }
 
-    /// Loads the broker while `work` is done.
+    /// Measures while `work` runs.
     fn during(broker: &Broker, work: impl FnOnce() -> io::Result<()>) -> io::Result<Self> {
         let mut stream = TcpStream::connect(&broker.address)?;
         stream.set_nodelay(true)?;
-        let mut answers = stream.try_clone()?;
+        let mut responses = stream.try_clone()?;
         let over = Arc::new(AtomicBool::new(false));
-        let (tell, due_times) = mpsc::channel::<Instant>();
+        let (due_sender, due_times) = mpsc::channel::<Instant>();
         let reader = thread::spawn(move || -> io::Result<Vec<Duration>> {
             let mut times = Vec::new();
             for due in due_times {
                 let mut length = [0; 4];
-                answers.read_exact(&mut length)?;
-                let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-                answers.read_exact(&mut answer)?;
+                responses.read_exact(&mut length)?;
+                let mut response = vec![0; u32::from_be_bytes(length) as usize];
+                responses.read_exact(&mut response)?;
                 times.push(due.elapsed());
             }
             Ok(times)
@@ -310,14 +311,14 @@ impl Load {
             let over = Arc::clone(&over);
             let frame = raw::frame(9, &produce("probe", batch(&SeededRandom::new(2), BURST, None)));
             move || -> io::Result<()> {
-                let began = Instant::now();
+                let started = Instant::now();
                 for number in 0.. {
                     if over.load(Ordering::Relaxed) {
                         break;
                     }
-                    let due = began + Duration::from_secs(1) * number / RATE;
+                    let due = started + Duration::from_secs(1) * number / RATE;
                     thread::sleep(due.saturating_duration_since(Instant::now()));
-                    tell.send(due).map_err(io::Error::other)?;
+                    due_sender.send(due).map_err(io::Error::other)?;
                     stream.write_all(&frame)?;
                 }
                 Ok(())

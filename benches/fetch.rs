@@ -1,11 +1,12 @@
-//! What a fetch costs before its bytes reach a socket: the plan over all its partitions, and the read of their views.
+//! The cost of a fetch before its bytes reach a socket: planning over all its partitions, and
+//! reading their log views.
 #![allow(
     missing_docs,
     clippy::disallowed_methods,
     clippy::expect_used,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "a program of its own, with the support of the tests"
+    reason = "a benchmark panics, prints, and uses real files, threads and clocks"
 )]
 
 #[path = "../tests/support/mod.rs"]
@@ -23,7 +24,7 @@ use tokio::runtime::Runtime;
 const PARTITIONS: [i32; 3] = [1, 64, 1000];
 const VALUE_BYTES: usize = 4096;
 
-/// A broker with a topic for each number of partitions, one batch in each of them.
+/// Starts a broker with one topic per partition count and one batch in each partition.
 async fn filled(node: &Node) -> Life {
     let life = node.start();
     let batch = support::batches::batch(&[(&[b'x'; VALUE_BYTES], now())], None);
@@ -57,11 +58,11 @@ fn fetch(criterion: &mut Criterion) {
         let mut group = criterion.benchmark_group(name);
         for count in PARTITIONS {
             let topic = format!("of-{count}");
-            let asked: Vec<_> = (0..count).map(|p| life.fetch_of(&topic, p, offset)).collect();
+            let partitions: Vec<_> = (0..count).map(|p| life.fetch_of(&topic, p, offset)).collect();
             group.throughput(Throughput::Elements(count as u64));
             group.bench_function(format!("{count} partitions"), |bencher| {
-                bencher.iter(|| match life.broker.fetch(request(asked.clone())) {
-                    Step::Now(answers) => black_box(answers),
+                bencher.iter(|| match life.broker.fetch(request(partitions.clone())) {
+                    Step::Now(responses) => black_box(responses),
                     _ => panic!("nothing here has to wait"),
                 });
             });

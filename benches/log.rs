@@ -1,4 +1,4 @@
-//! The engine alone: appends to the page cache, reads from the tail and from files, opening.
+//! The log alone: appends to the page cache, reads from the tail cache and from files, and opening.
 #![allow(missing_docs, reason = "criterion's macros")]
 
 use std::borrow::Cow;
@@ -18,10 +18,10 @@ use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp
 use tempfile::TempDir;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(0);
-/// Where data goes; the page cache, so that the disk under it does not matter until writeback.
+/// Data goes to the page cache, so the disk does not matter until writeback.
 const SEGMENT_BYTES: i32 = 512 << 20;
 
-/// Kept below what makes the system throttle writers.
+/// Keeps the log below the amount of dirty data at which the kernel throttles writers.
 const TRIM_BYTES: u64 = 128 << 20;
 
 fn open(directory: &Path) -> Log {
@@ -46,7 +46,8 @@ fn open(directory: &Path) -> Log {
     .expect("the log opens")
 }
 
-/// One batch of `len` bytes that says it holds `count` records; the log does not look into it.
+/// Builds a batch of `len` bytes whose header claims `count` records. The log does not parse the
+/// records.
 fn batch(len: usize, count: i32) -> Vec<u8> {
     let mut bytes = vec![b'x'; len];
     let header = BatchHeader {
@@ -90,8 +91,8 @@ fn append(criterion: &mut Criterion) {
         group.throughput(Throughput::Bytes(len as u64));
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
-                log.append(black_box(&batch), EPOCH, now).expect("room");
-                // As retention does, before the system begins to write it all to the disk.
+                log.append(black_box(&batch), EPOCH, now).expect("free disk space");
+                // Delete the data as retention would, before the kernel starts writeback.
                 if log.view().size_bytes() > TRIM_BYTES {
                     trim(&mut log, now);
                 }
@@ -107,7 +108,7 @@ fn trim(log: &mut Log, now: Timestamp) {
     drop(log.take_sync_work());
 }
 
-/// The bare system call, to compare with.
+/// The plain system call, as a baseline.
 fn pwrite(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("pwrite");
     for (name, len) in [("4KiB", 4 << 10), ("64KiB", 64 << 10)] {
@@ -126,9 +127,9 @@ fn pwrite(criterion: &mut Criterion) {
                         position = 0;
                         file.set_len(0).expect("the disk works");
                     }
-                    file.reserve(position, 32 << 20).expect("room");
+                    file.reserve(position, 32 << 20).expect("free disk space");
                 }
-                file.write_all_at(&bytes, position).expect("room");
+                file.write_all_at(&bytes, position).expect("free disk space");
                 position += len as u64;
             });
         });
@@ -140,8 +141,9 @@ fn filled(directory: &Path, len: usize, count: usize) -> Log {
     let mut log = open(directory);
     let bytes = batch(len, 10);
     for _ in 0..count {
-        let appended = log.append(&checked(&bytes), EPOCH, Timestamp::new(1)).expect("room");
-        // A log that nobody reads keeps no tail.
+        let appended =
+            log.append(&checked(&bytes), EPOCH, Timestamp::new(1)).expect("free disk space");
+        // A log keeps a tail cache only while it has readers.
         log.view().read_tail(appended.base_offset, limit(log.view())).expect("in range");
     }
     log
@@ -161,10 +163,11 @@ fn read(criterion: &mut Criterion) {
         bencher
             .iter(|| view.read_tail(black_box(last), limit(&view)).ok().flatten().expect("kept"));
     });
-    let behind = view.log_end.plus(-2_000);
+    let lagging = view.log_end.plus(-2_000);
     group.bench_function("tail, 200 batches behind", |bencher| {
-        bencher
-            .iter(|| view.read_tail(black_box(behind), limit(&view)).ok().flatten().expect("kept"));
+        bencher.iter(|| {
+            view.read_tail(black_box(lagging), limit(&view)).ok().flatten().expect("kept")
+        });
     });
     group.bench_function("file, 1MiB resident", |bencher| {
         let mut from = 0;

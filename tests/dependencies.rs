@@ -1,16 +1,17 @@
-//! What the project links: only permissive licences, and one version of everything unless a reason is written here.
+//! All dependencies have permissive licences, and each has one version unless a reason is listed
+//! here.
 //!
-//! Reads `cargo metadata` without the network. Known vulnerabilities need a database that is not part of a clone:
-//! `deny.toml` is for that.
+//! The test reads `cargo metadata` offline. Checking for known vulnerabilities needs an external
+//! database; `deny.toml` configures that.
 
-#![allow(clippy::disallowed_methods, reason = "asks cargo")]
+#![allow(clippy::disallowed_methods, reason = "runs cargo")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use serde_json::Value;
 
-/// SPDX identifiers that ask for no more than a notice.
+/// SPDX identifiers of licences that require no more than a notice.
 const LICENCES: &[&str] = &[
     "0BSD",
     "Apache-2.0",
@@ -26,7 +27,7 @@ const LICENCES: &[&str] = &[
     "Zlib",
 ];
 
-/// Crates that are there in two versions, and why that is accepted.
+/// Crates that are present in two versions, and why that is accepted.
 const DUPLICATES: &[(&str, &str)] =
     &[("syn", "some derive macros still take 2; nothing of it is in the binary")];
 
@@ -60,7 +61,7 @@ fn no_dependency_is_there_twice_without_a_reason() {
     for (name, _) in DUPLICATES {
         assert!(
             twice.iter().any(|line| line.starts_with(&format!("{name} "))),
-            "{name} is there once now: take it off the list"
+            "{name} has only one version now: remove it from DUPLICATES"
         );
     }
 }
@@ -71,7 +72,7 @@ struct Package {
     licence: String,
 }
 
-/// Every package that a build for this machine uses, the project's own left out.
+/// Returns every dependency of a build for this host.
 fn packages() -> Vec<Package> {
     let output = Command::new(env!("CARGO"))
         .args([
@@ -116,7 +117,8 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// Whether an SPDX expression can be met with licences of the list. `A/B` is the old spelling of `A OR B`.
+/// Whether an SPDX expression can be met with licences of the list. `A/B` is the old spelling of
+/// `A OR B`.
 fn is_permissive(expression: &str) -> bool {
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let words: Vec<&str> = spaced.split_whitespace().collect();

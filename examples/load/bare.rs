@@ -1,5 +1,6 @@
-//! The least that a broker can do for a Produce request: receive it, write its bytes to a file, answer. No protocol, no check, no
-//! index, no memory for consumers; what remains is the kernel's part, which every broker that writes to the page cache pays.
+//! A baseline server that does the minimum for a Produce request: receive it, write its bytes to a
+//! file and respond. It has no parsing, validation, index or cache, so it measures the kernel's
+//! share, which every broker that writes to the page cache pays.
 
 use std::fs::File;
 use std::io;
@@ -14,12 +15,12 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Room ahead of what is written makes writing cheaper.
+/// Preallocating ahead of the write position makes writes cheaper.
 const RESERVED_BYTES: u64 = 16 << 20;
 /// A response without topics.
-const ANSWER: [u8; 10] = [0, 0, 0, 6, 0, 0, 0, 1, 0, 1];
+const RESPONSE: [u8; 10] = [0, 0, 0, 6, 0, 0, 0, 1, 0, 1];
 
-/// What it receives.
+/// The shape of the traffic that the server receives.
 #[derive(Clone, Copy)]
 pub(crate) struct Traffic {
     pub(crate) connections: usize,
@@ -28,7 +29,8 @@ pub(crate) struct Traffic {
     pub(crate) writes: usize,
 }
 
-/// Serves on one thread while `load` runs with the address; the CPU time of it.
+/// Serves on one thread while `load` runs against its address. Returns the result of `load` and the
+/// server's CPU time.
 pub(crate) fn serve<T>(
     traffic: Traffic,
     directory: Option<&Path>,
@@ -43,7 +45,7 @@ pub(crate) fn serve<T>(
     })
 }
 
-/// Until every client has closed.
+/// Serves until every client has disconnected.
 fn serve_all(
     traffic: Traffic,
     listener: TcpListener,
@@ -56,7 +58,7 @@ fn serve_all(
         let mut clients = tokio::task::JoinSet::new();
         for _ in 0..traffic.connections {
             let (stream, file) = (listener.accept().await?.0, file_in(directory)?);
-            clients.spawn(answer_all(traffic, stream, file));
+            clients.spawn(respond_to_all(traffic, stream, file));
         }
         clients.join_all().await.into_iter().collect::<io::Result<()>>()
     })?;
@@ -70,7 +72,7 @@ fn file_in(directory: Option<&Path>) -> io::Result<File> {
     }
 }
 
-async fn answer_all(traffic: Traffic, mut stream: TcpStream, file: File) -> io::Result<()> {
+async fn respond_to_all(traffic: Traffic, mut stream: TcpStream, file: File) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut request = vec![0; traffic.request_bytes];
     let (mut end, mut reserved) = (0, 0);
@@ -83,7 +85,7 @@ async fn answer_all(traffic: Traffic, mut stream: TcpStream, file: File) -> io::
             file.write_all_at(piece, end)?;
             end += piece.len() as u64;
         }
-        stream.write_all(&ANSWER).await?;
+        stream.write_all(&RESPONSE).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Record batches and the Produce requests that carry them, encoded once and sent again and again.
+//! Record batches and the Produce requests that carry them, encoded once and sent repeatedly.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,7 @@ const ACKS_ALL: i16 = -1;
 const TIMEOUT_MS: i32 = 30_000;
 /// Bytes of a batch before its first record.
 pub(crate) const HEADER_BYTES: usize = 61;
-/// What a record of the sizes here has beside its value.
+/// Overhead of a record in addition to its value, at the sizes used here.
 const RECORD_BYTES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -23,38 +23,39 @@ pub(crate) enum Codec {
     Zstd,
 }
 
-/// Who produces.
-pub(crate) struct Writer<'a> {
+/// The producer fields of a batch.
+pub(crate) struct ProducerFields<'a> {
     pub(crate) transactional_id: Option<&'a str>,
     pub(crate) id: i64,
     pub(crate) epoch: i16,
-    /// Of the first record in each partition.
+    /// Sequence number of the first record in each partition.
     pub(crate) sequence: i32,
 }
 
-impl Writer<'_> {
+impl ProducerFields<'_> {
     /// A producer that is not idempotent.
-    pub(crate) const NOBODY: Self =
+    pub(crate) const NON_IDEMPOTENT: Self =
         Self { transactional_id: None, id: -1, epoch: -1, sequence: -1 };
 }
 
-/// An encoded batch. Its checksum covers neither base offset nor leader epoch, so the same bytes may be sent again.
+/// An encoded batch. Its checksum covers neither base offset nor leader epoch, so the same bytes
+/// may be sent again.
 pub(crate) struct Batch {
     pub(crate) bytes: Vec<u8>,
     pub(crate) records: u64,
-    /// Where the value of the first record begins, if it is not compressed.
+    /// Position of the first record's value in an uncompressed batch.
     pub(crate) value_at: usize,
 }
 
 impl Batch {
-    /// As many records as make about `bytes` before compression, at least one.
+    /// Builds a batch of about `bytes` before compression, with at least one record.
     pub(crate) fn of_bytes(bytes: usize, size: usize, codec: Codec) -> io::Result<Self> {
         let records = (bytes.saturating_sub(HEADER_BYTES) / (size + RECORD_BYTES)).max(1);
-        Self::new(&Writer::NOBODY, records, size, codec)
+        Self::new(&ProducerFields::NON_IDEMPOTENT, records, size, codec)
     }
 
     pub(crate) fn new(
-        writer: &Writer<'_>,
+        writer: &ProducerFields<'_>,
         records: usize,
         size: usize,
         codec: Codec,
@@ -90,7 +91,7 @@ pub(crate) fn seal(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&checksum.to_be_bytes());
 }
 
-/// The records of a batch, and where the value of the first begins.
+/// Returns the encoded records and the position of the first value.
 fn encode_records(records: usize, size: usize) -> (Vec<u8>, usize) {
     let mut encoded = Vec::with_capacity(records * (size + RECORD_BYTES));
     let mut first_value = 0;
@@ -111,7 +112,7 @@ fn encode_records(records: usize, size: usize) -> (Vec<u8>, usize) {
     (encoded, first_value)
 }
 
-/// Text that compresses about as events in JSON do.
+/// Generates text that compresses about as well as JSON events.
 pub(crate) fn value(size: usize, seed: u64) -> Vec<u8> {
     const WORDS: [&str; 10] = [
         "order",
@@ -168,12 +169,12 @@ fn now_millis() -> i64 {
     now.unwrap_or_default().as_millis() as i64
 }
 
-/// A request of Produce 9 with `batch` for each of `partitions`.
+/// Encodes a Produce v9 request with `batch` for each of `partitions`.
 pub(crate) fn produce_request(topic: &str, partitions: &[i32], batch: &Batch) -> Vec<u8> {
     produce_as(None, PRODUCE, topic, partitions, batch)
 }
 
-/// As [`produce_request`], in that version of Produce, 9 to 12.
+/// Like [`produce_request`], for Produce versions 9 to 12.
 pub(crate) fn produce_as(
     transactional_id: Option<&str>,
     api: (i16, i16),
@@ -205,7 +206,8 @@ pub(crate) fn produce_as(
     frame(api, &body)
 }
 
-/// Where the batch of a request for one partition lies: behind it are the tags of partition, topic and request.
+/// Locates the batch in a single-partition request. Only the tagged fields of the partition, the
+/// topic and the request follow it.
 pub(crate) fn batch_in(request: &[u8], batch: &Batch) -> std::ops::Range<usize> {
     let end = request.len() - 3;
     end - batch.bytes.len()..end

@@ -1,4 +1,4 @@
-//! The broker under load: running already or started here, and what CPU time and memory it takes.
+//! The broker under load, either already running or started here, and its CPU time and memory.
 
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
@@ -6,14 +6,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use crate::Which;
+use crate::BrokerOptions;
 
 const START_WAIT: Duration = Duration::from_secs(180);
 const STOP_WAIT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Target {
     pub(crate) address: String,
-    /// A name that no case before has used on this broker.
+    /// A topic name that no earlier case has used on this broker.
     pub(crate) topic: String,
     pid: Option<i32>,
     process: Option<Child>,
@@ -30,38 +30,38 @@ pub(crate) enum Stop {
 }
 
 impl Target {
-    /// The broker that is asked for, which runs.
-    pub(crate) fn of(which: &Which) -> io::Result<Self> {
-        let runs = which.broker.is_some() && which.command.is_none();
-        let mut target = Self::to_start(which)?;
+    /// Returns the selected broker, starting it if necessary.
+    pub(crate) fn of(broker_options: &BrokerOptions) -> io::Result<Self> {
+        let runs = broker_options.broker.is_some() && broker_options.command.is_none();
+        let mut target = Self::to_start(broker_options)?;
         if !runs {
             target.start_again()?;
         }
         Ok(target)
     }
 
-    /// The broker that is asked for; not started yet, if it is one to start.
-    pub(crate) fn to_start(which: &Which) -> io::Result<Self> {
-        let address = match &which.broker {
+    /// Returns the selected broker without starting it.
+    pub(crate) fn to_start(broker_options: &BrokerOptions) -> io::Result<Self> {
+        let address = match &broker_options.broker {
             Some(address) => address.clone(),
             None => format!("127.0.0.1:{}", free_port()?),
         };
         let mut target = Self {
             address,
             topic: topic(),
-            pid: which.pid,
+            pid: broker_options.pid,
             process: None,
             command: Vec::new(),
             _directory: None,
         };
-        if let Some(command) = &which.command {
+        if let Some(command) = &broker_options.command {
             target.command = command.split_whitespace().map(str::to_owned).collect();
-        } else if which.broker.is_none() {
-            let directory = match &which.directory {
+        } else if broker_options.broker.is_none() {
+            let directory = match &broker_options.directory {
                 Some(directory) => tempfile::tempdir_in(directory),
                 None => tempfile::tempdir(),
             }?;
-            target.command = highwater(which, directory.path(), &target.address);
+            target.command = highwater(broker_options, directory.path(), &target.address);
             target._directory = Some(directory);
         }
         Ok(target)
@@ -79,7 +79,7 @@ impl Target {
         }
     }
 
-    /// Starts the process, which may take a while until it answers.
+    /// Spawns the process without waiting for it to accept connections.
     pub(crate) fn spawn(&mut self) -> io::Result<()> {
         let [program, arguments @ ..] = &self.command[..] else {
             return Err(io::Error::other("this case starts the broker: give its --command"));
@@ -95,54 +95,57 @@ impl Target {
         Ok(())
     }
 
-    /// Starts the broker on its directory and waits until it takes connections.
+    /// Starts the broker on its data directory and waits until it accepts connections.
     pub(crate) fn start_again(&mut self) -> io::Result<()> {
         self.spawn()?;
         let limit = Instant::now() + START_WAIT;
         while TcpStream::connect(&self.address).is_err() {
-            self.still_runs(limit)?;
+            self.check_running(limit)?;
             std::thread::sleep(Duration::from_micros(500));
         }
         Ok(())
     }
 
-    /// An error if the broker has ended or `limit` is over.
-    pub(crate) fn still_runs(&mut self, limit: Instant) -> io::Result<()> {
+    /// Fails if the broker has exited or `limit` has passed.
+    pub(crate) fn check_running(&mut self, limit: Instant) -> io::Result<()> {
         let ended = self.process.as_mut().map_or(Ok(None), Child::try_wait)?;
         if ended.is_some() || Instant::now() > limit {
-            return Err(io::Error::other(format!("no broker on {}", self.address)));
+            return Err(io::Error::other(format!(
+                "the broker on {} exited or did not start in time",
+                self.address
+            )));
         }
         Ok(())
     }
 
-    /// Stops the broker and waits for its end; how long that took.
+    /// Stops the broker, waits for it to exit, and returns how long that took.
     pub(crate) fn stop(&mut self, how: Stop) -> io::Result<Duration> {
         let Some(mut process) = self.process.take() else {
-            return Err(io::Error::other("only a broker that was started here is stopped"));
+            return Err(io::Error::other("cannot stop a broker that this program did not start"));
         };
-        let began = Instant::now();
+        let started = Instant::now();
         match how {
             Stop::Kill => process.kill()?,
             Stop::Clean => {
-                // SAFETY: a signal to a child that was not waited for yet.
+                // SAFETY: signals a child that has not been reaped yet.
                 unsafe { libc::kill(process.id().cast_signed(), libc::SIGTERM) };
             }
         }
         while process.try_wait()?.is_none() {
-            if began.elapsed() > STOP_WAIT {
+            if started.elapsed() > STOP_WAIT {
                 process.kill()?;
             }
             std::thread::sleep(Duration::from_micros(500));
         }
-        // A JVM tells of the signal even when all went well.
+        // A JVM reports the signal in its exit code even after a clean shutdown.
         let ended = process.wait()?;
         if matches!(how, Stop::Clean)
             && !ended.success()
             && ended.code() != Some(128 + libc::SIGTERM)
         {
-            return Err(io::Error::other(format!("no clean stop: {ended}")));
+            return Err(io::Error::other(format!("the broker did not shut down cleanly: {ended}")));
         }
-        Ok(began.elapsed())
+        Ok(started.elapsed())
     }
 
     /// CPU time of all its threads so far; zero if its process is not known.
@@ -176,14 +179,14 @@ impl Drop for Target {
     }
 }
 
-/// What a span of time has cost.
+/// The wall time and CPU time of a measured interval.
 pub(crate) struct Usage {
     pub(crate) elapsed: Duration,
     pub(crate) broker: Duration,
     pub(crate) client: Duration,
 }
 
-/// Begins a span of time.
+/// Measures an interval.
 pub(crate) struct Meter<'a>(&'a Target, Instant, Duration, Duration);
 
 impl<'a> Meter<'a> {
@@ -212,11 +215,11 @@ impl Usage {
     }
 }
 
-fn highwater(which: &Which, directory: &Path, address: &str) -> Vec<String> {
-    let durability = format!("highwater.durability={}", which.durability);
+fn highwater(broker_options: &BrokerOptions, directory: &Path, address: &str) -> Vec<String> {
+    let durability = format!("highwater.durability={}", broker_options.durability);
     let directory = directory.display().to_string();
     let words = ["--data-dir", &directory, "--listen", address, "--set", &durability];
-    let mut command = vec![which.binary.display().to_string()];
+    let mut command = vec![broker_options.binary.display().to_string()];
     command.extend(words.map(str::to_owned));
     command
 }

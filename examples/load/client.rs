@@ -1,4 +1,4 @@
-//! A producer of librdkafka: what a real client sees, and what the broker spends on it.
+//! A librdkafka producer: the throughput of a real client, and the broker's CPU time for it.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::wire::Connection;
 
 const LINGER_MS: &str = "5";
 const FLUSH_WITHIN: Duration = Duration::from_secs(60);
-/// Different values, so that they compress as different records do.
+/// Number of distinct values, so that batches compress like real data.
 const VALUES: u64 = 1024;
 
 #[derive(clap::Args)]
@@ -78,7 +78,7 @@ impl Load {
     }
 }
 
-/// Waits while the queue of the client is full.
+/// Sends a record, waiting while the client's queue is full.
 fn send(producer: &BaseProducer, topic: &str, value: &[u8]) -> Result<(), KafkaError> {
     let mut record = BaseRecord::<(), [u8]>::to(topic).payload(value);
     loop {

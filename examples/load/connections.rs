@@ -1,4 +1,5 @@
-//! Connections that have said who they are and then nothing: their memory, and a producer beside them.
+//! Connections that send ApiVersions and then stay idle: their memory, and their effect on a
+//! producer.
 
 use std::io;
 use std::thread;
@@ -9,8 +10,8 @@ use crate::report::Report;
 use crate::single::round_trips;
 use crate::wire::Connection;
 
-/// Until what opening has left behind is at rest.
-const REST: Duration = Duration::from_secs(1);
+/// Time for the broker to settle after the connections are opened.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub(crate) struct Load {
@@ -35,26 +36,26 @@ impl Load {
             idle.push(connection);
         }
         let opening = meter.stop();
-        thread::sleep(REST);
+        thread::sleep(SETTLE_TIME);
         let memory = target.memory_mib();
         let meter = Meter::start(target);
         thread::sleep(time);
-        let resting = meter.stop();
-        let beside = round_trips(target, 100, time)?;
+        let idle_usage = meter.stop();
+        let under_load = round_trips(target, 100, time)?;
         control.delete_topic(&target.topic)?;
         let each = idle.len() as f64;
         Ok(Report::default()
             .percentiles("alone_", alone)
-            .percentiles("beside_", beside)
+            .percentiles("beside_", under_load)
             .with("open_broker_us_each", opening.broker.as_secs_f64() * 1e6 / each)
             .with("open_us_each", opening.elapsed.as_secs_f64() * 1e6 / each)
-            .with("idle_broker_ms_per_s", resting.broker_cores() * 1e3)
+            .with("idle_broker_ms_per_s", idle_usage.broker_cores() * 1e3)
             .with("memory_kib_each", (memory - before) * 1024.0 / each)
             .with("memory_mib", memory))
     }
 }
 
-/// Raises the limit of this process.
+/// Raises this process's file descriptor limit.
 fn allow_descriptors(wanted: u64) -> io::Result<()> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: both calls use the variable passed and nothing else.

@@ -1,4 +1,5 @@
-//! Reads partitions with Fetch 12 and drops the records inside the kernel: it looks at the headers of the batches only.
+//! Reads partitions with Fetch v12. It parses only the batch headers and discards the records
+//! inside the kernel.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::TcpStream;
@@ -16,7 +17,7 @@ const FETCH: (i16, i16) = (1, 12);
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 const BYTES_MAX: i32 = 50 << 20;
 const WAIT_MS: i32 = 500;
-/// Little, since what is buffered of records is copied for nothing.
+/// Small, because buffered record bytes are copied needlessly.
 const BUFFER_BYTES: usize = 1024;
 
 /// A reader of all partitions of a topic.
@@ -24,7 +25,7 @@ pub(crate) struct Fetcher {
     stream: BufReader<TcpStream>,
     topic: String,
     next: Vec<i64>,
-    /// Where in a batch eight bytes lie that are told with it.
+    /// Position in each batch of an 8-byte stamp that is passed to the callback.
     stamp_at: Option<usize>,
     pub(crate) records: u64,
     pub(crate) bytes: u64,
@@ -43,19 +44,20 @@ impl Fetcher {
         })
     }
 
-    /// Tells the eight bytes at that place of each batch.
+    /// Reads an 8-byte stamp at position `place` of each batch.
     pub(crate) fn with_stamp_at(mut self, place: usize) -> Self {
         self.stamp_at = Some(place);
         self
     }
 
-    /// Asks once for all partitions and takes the answer; `batch` gets the stamp of each batch and its records.
+    /// Fetches all partitions once. Calls `batch` with the stamp and the record count of each
+    /// batch.
     pub(crate) fn poll(&mut self, mut batch: impl FnMut(u64, u64)) -> io::Result<()> {
         let frame = self.request()?;
         io::Write::write_all(self.stream.get_mut(), &frame)?;
         // Length, correlation id, tags of the header; throttle time, error, session.
         self.array::<{ 4 + 4 + 1 + 4 }>()?;
-        refuse(self.short()?)?;
+        check_error_code(self.short()?)?;
         self.array::<4>()?;
         for _ in 0..self.length()? {
             let name = self.length()?;
@@ -89,7 +91,7 @@ impl Fetcher {
 
     fn partition(&mut self, batch: &mut impl FnMut(u64, u64)) -> io::Result<()> {
         let index = u32::from_be_bytes(self.array()?) as usize;
-        refuse(self.short()?)?;
+        check_error_code(self.short()?)?;
         // High watermark, last stable offset, log start offset.
         self.array::<24>()?;
         // Aborted transactions: producer id, first offset, tags.
@@ -106,7 +108,7 @@ impl Fetcher {
         self.tags()
     }
 
-    /// Takes one batch, or what there is of it; how many bytes.
+    /// Consumes one batch, which may be partial, and returns the number of bytes consumed.
     fn batch(
         &mut self,
         partition: usize,
@@ -119,7 +121,7 @@ impl Fetcher {
         let last = i32::from_be_bytes(field(&header, 23));
         let records = u64::from(u32::from_be_bytes(field(&header, 57)));
         if length > left {
-            // The last batch of an answer may be cut.
+            // The last batch of a response may be truncated.
             self.skip(left - HEADER_BYTES)?;
             return Ok(left);
         }
@@ -150,7 +152,7 @@ impl Fetcher {
         Ok(i16::from_be_bytes(self.array()?))
     }
 
-    /// A compact length; null counts as none.
+    /// Reads a compact length; null counts as zero.
     fn length(&mut self) -> io::Result<usize> {
         Ok(self.unsigned()?.saturating_sub(1))
     }
@@ -176,7 +178,7 @@ impl Fetcher {
         Ok(value)
     }
 
-    /// Drops bytes: those of the buffer, and the rest inside the kernel.
+    /// Discards bytes: first those in the buffer, then the rest inside the kernel.
     fn skip(&mut self, mut bytes: usize) -> io::Result<()> {
         let buffered = self.stream.buffer().len().min(bytes);
         self.stream.consume(buffered);
@@ -188,7 +190,7 @@ impl Fetcher {
     }
 }
 
-/// Lets several readers read a whole topic of `records`, each for itself, within `limit`.
+/// Runs several readers, each of which must read all `records` of the topic within `limit`.
 pub(crate) fn read_all(
     target: &Target,
     partitions: i32,
@@ -214,15 +216,15 @@ pub(crate) fn read_all(
     })
 }
 
-fn refuse(code: i16) -> io::Result<()> {
+fn check_error_code(code: i16) -> io::Result<()> {
     if code == 0 { Ok(()) } else { Err(io::Error::other(format!("Fetch: error {code}"))) }
 }
 
 fn field<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
-    header[at..at + N].try_into().expect("the places are constants within a header")
+    header[at..at + N].try_into().expect("the field positions are within the header")
 }
 
-/// Linux drops bytes of a TCP stream that are received with `MSG_TRUNC` (tcp(7)).
+/// Linux discards bytes of a TCP stream that are received with `MSG_TRUNC` (tcp(7)).
 fn drop_bytes(stream: &TcpStream, bytes: usize) -> io::Result<usize> {
     // SAFETY: with MSG_TRUNC nothing is written to the buffer of a TCP socket, so it may be null.
     let dropped =

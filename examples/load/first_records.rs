@@ -1,5 +1,5 @@
-//! How soon the member of a group that nobody has used before has its first record. The first group of a broker also has the
-//! topic of the groups made.
+//! Time until the member of a new group receives its first record. A broker's first group also
+//! includes the creation of `__consumer_offsets`.
 
 use std::io;
 use std::thread;
@@ -14,8 +14,8 @@ use crate::wire::{Connection, accept};
 
 const LATER: usize = 10;
 const COORDINATOR_WITHIN: Duration = Duration::from_secs(30);
-/// Before a coordinator that is not there yet is looked for again.
-const PAUSE: Duration = Duration::from_millis(1);
+/// Backoff between FindCoordinator attempts.
+const BACKOFF: Duration = Duration::from_millis(1);
 
 pub(crate) fn first_records(target: &Target) -> io::Result<Report> {
     let mut connection = Connection::open(&target.address)?;
@@ -31,17 +31,17 @@ pub(crate) fn first_records(target: &Target) -> io::Result<Report> {
 }
 
 fn first_record(target: &Target, number: usize) -> io::Result<Duration> {
-    let began = Instant::now();
+    let started = Instant::now();
     let mut connection = Connection::open(&target.address)?;
     connection.api_versions()?;
     connection.metadata(&[&target.topic], false)?;
     let group = format!("{}-{number}", target.topic);
     let mut member = Member::new(connection, &group);
     while !member.has_coordinator()? {
-        if began.elapsed() > COORDINATOR_WITHIN {
+        if started.elapsed() > COORDINATOR_WITHIN {
             return Err(io::Error::other("no coordinator"));
         }
-        thread::sleep(PAUSE);
+        thread::sleep(BACKOFF);
     }
     member.join_until_stable()?;
     member.committed(&target.topic)?;
@@ -49,7 +49,7 @@ fn first_record(target: &Target, number: usize) -> io::Result<Duration> {
     while fetcher.records == 0 {
         fetcher.poll(|_, _| ())?;
     }
-    let took = began.elapsed();
+    let took = started.elapsed();
     member.leave()?;
     Ok(took)
 }

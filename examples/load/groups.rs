@@ -34,14 +34,16 @@ const HEARTBEAT: (i16, i16) = (12, 4);
 const LEAVE_GROUP: (i16, i16) = (13, 4);
 const SYNC_GROUP: (i16, i16) = (14, 4);
 
-const COORDINATOR_PAUSE: Duration = Duration::from_millis(1);
+const COORDINATOR_BACKOFF: Duration = Duration::from_millis(1);
 const MEMBERS: usize = 1_000;
-/// Commits of the open loop: a burst each millisecond, each commit of another group.
+/// Commits per second in the open loop: one burst each millisecond, each commit for a different
+/// group.
 const COMMITS: u64 = 20_000;
 const COMMIT_BURST: u64 = 20;
 const COMMITTING_GROUPS: u64 = 200;
 
-/// 20,000 commits a second from 200 groups on 20 connections, beside one producer with one record in flight.
+/// 20,000 commits a second from 200 groups on 20 connections, concurrently with a producer that has
+/// one record in flight.
 pub(crate) fn commits(target: &Target, seconds: u64) -> io::Result<Report> {
     let mut connection = Connection::open(&target.address)?;
     connection.create_topic(&target.topic, 1)?;
@@ -49,11 +51,11 @@ pub(crate) fn commits(target: &Target, seconds: u64) -> io::Result<Report> {
     let alone = round_trips(target, 100, Duration::from_secs(1))?;
     let mut committers: Vec<Committer> =
         (0..COMMIT_BURST).map(|_| Committer::open(target)).collect::<Result<_, _>>()?;
-    let beside = produce_in_background(target, seconds);
+    let under_load = produce_in_background(target, seconds);
     let bursts = seconds * COMMITS / COMMIT_BURST;
-    let (cpu, began) = (target.cpu(), Instant::now());
+    let (cpu, started) = (target.cpu(), Instant::now());
     for burst in 0..bursts {
-        let due = began + Duration::from_millis(burst);
+        let due = started + Duration::from_millis(burst);
         thread::sleep(due.saturating_duration_since(Instant::now()));
         for (number, committer) in (burst * COMMIT_BURST..).zip(&mut committers) {
             committer.commit(&target.topic, number, due)?;
@@ -63,17 +65,18 @@ pub(crate) fn commits(target: &Target, seconds: u64) -> io::Result<Report> {
     for committer in committers {
         times.extend(committer.finish()?);
     }
-    let cores = (target.cpu() - cpu).as_secs_f64() / began.elapsed().as_secs_f64();
-    let beside = beside.join().expect("the producer does not panic")?;
+    let cores = (target.cpu() - cpu).as_secs_f64() / started.elapsed().as_secs_f64();
+    let under_load = under_load.join().expect("the producer does not panic")?;
     check_commits(target, bursts * COMMIT_BURST)?;
     Ok(Report::default()
         .percentiles("commit_", times)
         .with("broker_cores", cores)
         .percentiles("produce_alone_", alone)
-        .percentiles("produce_beside_", beside))
+        .percentiles("produce_beside_", under_load))
 }
 
-/// A connection that commits in an open loop: the latency counts from the time at which a commit was due.
+/// A connection that commits in an open loop. Latency counts from the time at which a commit was
+/// due.
 struct Committer {
     sender: Connection,
     due_times: mpsc::Sender<Instant>,
@@ -84,7 +87,7 @@ impl Committer {
     fn open(target: &Target) -> io::Result<Self> {
         let sender = Connection::open(&target.address)?;
         let mut receiver = sender.try_clone()?;
-        let (tell, due_times) = mpsc::channel::<Instant>();
+        let (due_sender, due_times) = mpsc::channel::<Instant>();
         let reader = thread::spawn(move || {
             let mut times = Vec::new();
             for due in due_times {
@@ -93,7 +96,7 @@ impl Committer {
             }
             Ok(times)
         });
-        Ok(Self { sender, due_times: tell, reader })
+        Ok(Self { sender, due_times: due_sender, reader })
     }
 
     fn commit(&mut self, topic: &str, number: u64, due: Instant) -> io::Result<()> {
@@ -107,24 +110,25 @@ impl Committer {
     }
 }
 
-/// One group of 1,000 members, each on a connection of its own, who then send heartbeats while a producer goes on.
+/// One group of 1,000 members, each on its own connection, that send heartbeats while a producer
+/// runs.
 pub(crate) fn members(target: &Target, seconds: u64) -> io::Result<Report> {
-    crowd(target, seconds, |_| "crowd".to_owned())
+    run_members(target, seconds, |_| "crowd".to_owned())
 }
 
 /// 1,000 groups of one member.
 pub(crate) fn single_member_groups(target: &Target, seconds: u64) -> io::Result<Report> {
-    crowd(target, seconds, |index| format!("group-{index}"))
+    run_members(target, seconds, |index| format!("group-{index}"))
 }
 
-fn crowd(target: &Target, seconds: u64, group: fn(usize) -> String) -> io::Result<Report> {
+fn run_members(target: &Target, seconds: u64, group: fn(usize) -> String) -> io::Result<Report> {
     let mut connection = Connection::open(&target.address)?;
     connection.create_topic(&target.topic, 1)?;
     find_coordinator(&mut connection, "crowd")?;
     let alone = round_trips(target, 100, Duration::from_secs(1))?;
     let connections: Vec<Connection> =
         (0..MEMBERS).map(|_| Connection::open(&target.address)).collect::<Result<_, _>>()?;
-    let (memory, began) = (target.memory_mib(), Instant::now());
+    let (memory, started) = (target.memory_mib(), Instant::now());
     let ready = Arc::new(Barrier::new(MEMBERS + 1));
     let end = Arc::new(AtomicBool::new(false));
     let threads: Vec<_> = connections
@@ -132,14 +136,16 @@ fn crowd(target: &Target, seconds: u64, group: fn(usize) -> String) -> io::Resul
         .enumerate()
         .map(|(index, connection)| {
             let (ready, end) = (Arc::clone(&ready), Arc::clone(&end));
-            thread::spawn(move || Member::new(connection, &group(index)).live(&ready, &end))
+            thread::spawn(move || {
+                Member::new(connection, &group(index)).run_heartbeats(&ready, &end)
+            })
         })
         .collect();
     ready.wait();
-    let joined = began.elapsed();
+    let joined = started.elapsed();
     let memory = (target.memory_mib() - memory) * 1024.0 / MEMBERS as f64;
     let cpu = target.cpu();
-    let beside = round_trips(target, 100, Duration::from_secs(seconds))?;
+    let under_load = round_trips(target, 100, Duration::from_secs(seconds))?;
     let cores = (target.cpu() - cpu).as_secs_f64() / seconds as f64;
     end.store(true, Ordering::Relaxed);
     let mut heartbeats = Vec::new();
@@ -152,7 +158,7 @@ fn crowd(target: &Target, seconds: u64, group: fn(usize) -> String) -> io::Resul
         .percentiles("heartbeat_", heartbeats)
         .with("broker_cores", cores)
         .percentiles("produce_alone_", alone)
-        .percentiles("produce_beside_", beside))
+        .percentiles("produce_beside_", under_load))
 }
 
 /// A member of the classic protocol.
@@ -169,43 +175,44 @@ impl Member {
         Self { connection, group, id: StrBytes::default(), generation: -1 }
     }
 
-    /// True once the coordinator of the group is there.
+    /// Returns true once the group's coordinator is available.
     pub(crate) fn has_coordinator(&mut self) -> io::Result<bool> {
-        const NOT_THERE_YET: [i16; 3] = [14, 15, 16];
+        const COORDINATOR_UNAVAILABLE: [i16; 3] = [14, 15, 16];
         match coordinator_error(&mut self.connection, &self.group.0)? {
             0 => Ok(true),
-            code if NOT_THERE_YET.contains(&code) => Ok(false),
+            code if COORDINATOR_UNAVAILABLE.contains(&code) => Ok(false),
             code => Err(io::Error::other(format!("FindCoordinator: error {code}"))),
         }
     }
 
-    /// What the group has committed for partition 0 of a topic; -1 if nothing.
+    /// Returns the group's committed offset for partition 0 of a topic, or -1.
     pub(crate) fn committed(&mut self, topic: &str) -> io::Result<i64> {
         committed(&mut self.connection, self.group.clone(), topic)
     }
 
     pub(crate) fn leave(&mut self) -> io::Result<()> {
         let member = MemberIdentity::default().with_member_id(self.id.clone());
-        let asked = LeaveGroupRequest::default()
+        let body = LeaveGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_members(vec![member]);
-        let answer: LeaveGroupResponse = self.connection.ask(LEAVE_GROUP, &asked)?;
-        match answer.error_code {
+        let response: LeaveGroupResponse = self.connection.call(LEAVE_GROUP, &body)?;
+        match response.error_code {
             0 => Ok(()),
             code => Err(io::Error::other(format!("LeaveGroup: error {code}"))),
         }
     }
 
-    /// Joins until the group is stable, tells so, then sends a heartbeat each second; their round trips.
-    fn live(mut self, ready: &Barrier, end: &AtomicBool) -> io::Result<Vec<Duration>> {
+    /// Joins until the group is stable, waits at `ready`, then sends a heartbeat each second.
+    /// Returns the heartbeat round-trip times.
+    fn run_heartbeats(mut self, ready: &Barrier, end: &AtomicBool) -> io::Result<Vec<Duration>> {
         let joined = self.join_until_stable();
         ready.wait();
         joined?;
         let mut times = Vec::new();
         while !end.load(Ordering::Relaxed) {
-            let began = Instant::now();
+            let started = Instant::now();
             match self.heartbeat()? {
-                0 => times.push(began.elapsed()),
+                0 => times.push(started.elapsed()),
                 27 => self.join_until_stable()?,
                 code => return Err(io::Error::other(format!("Heartbeat: error {code}"))),
             }
@@ -214,7 +221,8 @@ impl Member {
         Ok(times)
     }
 
-    /// A group that others still join is never stable for long: it is, once a heartbeat finds it so.
+    /// Rejoins until a heartbeat succeeds. The group keeps rebalancing while other members are
+    /// joining.
     pub(crate) fn join_until_stable(&mut self) -> io::Result<()> {
         loop {
             if self.join()? && self.heartbeat()? == 0 {
@@ -223,47 +231,47 @@ impl Member {
         }
     }
 
-    /// True if the member has its assignment; false if it must join again.
+    /// Returns true if the member has its assignment, and false if it must rejoin.
     fn join(&mut self) -> io::Result<bool> {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(StrBytes::from_static_str("range"))
             .with_metadata(bytes::Bytes::from_static(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 0]));
-        let asked = JoinGroupRequest::default()
+        let body = JoinGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_session_timeout_ms(30_000)
             .with_rebalance_timeout_ms(60_000)
             .with_member_id(self.id.clone())
             .with_protocol_type(StrBytes::from_static_str("consumer"))
             .with_protocols(vec![protocol]);
-        let answer: JoinGroupResponse = self.connection.ask(JOIN_GROUP, &asked)?;
-        match answer.error_code {
+        let response: JoinGroupResponse = self.connection.call(JOIN_GROUP, &body)?;
+        match response.error_code {
             0 => {}
             79 => {
-                self.id = answer.member_id;
+                self.id = response.member_id;
                 return Ok(false);
             }
             27 => return Ok(false),
             14..=16 => {
-                // The coordinator was made a moment ago and is not ready yet.
-                thread::sleep(COORDINATOR_PAUSE);
+                // The coordinator was just created and is still loading.
+                thread::sleep(COORDINATOR_BACKOFF);
                 return Ok(false);
             }
             code => return Err(io::Error::other(format!("JoinGroup: error {code}"))),
         }
-        self.id.clone_from(&answer.member_id);
-        self.generation = answer.generation_id;
+        self.id.clone_from(&response.member_id);
+        self.generation = response.generation_id;
         let assignment = |id: &StrBytes| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(id.clone())
                 .with_assignment(bytes::Bytes::from_static(&[0; 10]))
         };
-        let asked = SyncGroupRequest::default()
+        let body = SyncGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone())
-            .with_assignments(answer.members.iter().map(|m| assignment(&m.member_id)).collect());
-        let answer: SyncGroupResponse = self.connection.ask(SYNC_GROUP, &asked)?;
-        match answer.error_code {
+            .with_assignments(response.members.iter().map(|m| assignment(&m.member_id)).collect());
+        let response: SyncGroupResponse = self.connection.call(SYNC_GROUP, &body)?;
+        match response.error_code {
             0 => Ok(true),
             27 => Ok(false),
             code => Err(io::Error::other(format!("SyncGroup: error {code}"))),
@@ -271,12 +279,12 @@ impl Member {
     }
 
     fn heartbeat(&mut self) -> io::Result<i16> {
-        let asked = HeartbeatRequest::default()
+        let body = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone());
-        let answer: HeartbeatResponse = self.connection.ask(HEARTBEAT, &asked)?;
-        Ok(answer.error_code)
+        let response: HeartbeatResponse = self.connection.call(HEARTBEAT, &body)?;
+        Ok(response.error_code)
     }
 }
 
@@ -292,12 +300,12 @@ fn committing_group(number: u64) -> GroupId {
     GroupId(StrBytes::from_string(format!("committer-{}", number % COMMITTING_GROUPS)))
 }
 
-/// A commit without a member: commit `number` commits offset `number`.
+/// Encodes a commit of offset `number` without group membership.
 fn commit(topic: &str, number: u64) -> io::Result<Vec<u8>> {
     let partition = OffsetCommitRequestPartition::default()
         .with_committed_offset(number as i64)
         .with_committed_metadata(Some(StrBytes::default()));
-    let asked = OffsetCommitRequest::default()
+    let body = OffsetCommitRequest::default()
         .with_group_id(committing_group(number))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![
@@ -305,27 +313,29 @@ fn commit(topic: &str, number: u64) -> io::Result<Vec<u8>> {
                 .with_name(name(topic))
                 .with_partitions(vec![partition]),
         ]);
-    request(OFFSET_COMMIT, &asked)
+    request(OFFSET_COMMIT, &body)
 }
 
-/// Each group has what it committed last.
+/// Checks that each group's offset is the last one that it committed.
 fn check_commits(target: &Target, commits: u64) -> io::Result<()> {
     let mut connection = Connection::open(&target.address)?;
     for last in commits - COMMITTING_GROUPS..commits {
         let committed = committed(&mut connection, committing_group(last), &target.topic)?;
         if committed != last as i64 {
-            return Err(io::Error::other(format!("{last} was committed, there is {committed}")));
+            return Err(io::Error::other(format!(
+                "committed offset {last}, but fetched {committed}"
+            )));
         }
     }
     Ok(())
 }
 
 fn committed(connection: &mut Connection, group: GroupId, topic: &str) -> io::Result<i64> {
-    let asked =
+    let body =
         OffsetFetchRequestTopic::default().with_name(name(topic)).with_partition_indexes(vec![0]);
-    let asked = OffsetFetchRequest::default().with_group_id(group).with_topics(Some(vec![asked]));
-    let answer: OffsetFetchResponse = connection.ask(OFFSET_FETCH, &asked)?;
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+    let body = OffsetFetchRequest::default().with_group_id(group).with_topics(Some(vec![body]));
+    let response: OffsetFetchResponse = connection.call(OFFSET_FETCH, &body)?;
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     match partition.map(|partition| (partition.error_code, partition.committed_offset)) {
         Some((0, offset)) => Ok(offset),
         other => Err(io::Error::other(format!("OffsetFetch: {other:?}"))),
@@ -345,7 +355,7 @@ fn find_coordinator(connection: &mut Connection, group: &str) -> io::Result<()> 
 
 fn coordinator_error(connection: &mut Connection, group: &str) -> io::Result<i16> {
     let key = StrBytes::from_string(group.to_owned());
-    let asked = FindCoordinatorRequest::default().with_coordinator_keys(vec![key]);
-    let answer: FindCoordinatorResponse = connection.ask(FIND_COORDINATOR, &asked)?;
-    Ok(answer.coordinators.first().map_or(-1, |coordinator| coordinator.error_code))
+    let body = FindCoordinatorRequest::default().with_coordinator_keys(vec![key]);
+    let response: FindCoordinatorResponse = connection.call(FIND_COORDINATOR, &body)?;
+    Ok(response.coordinators.first().map_or(-1, |coordinator| coordinator.error_code))
 }

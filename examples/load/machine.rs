@@ -1,4 +1,5 @@
-//! What the machine itself can do, so that results of different machines can be told apart.
+//! Disk and loopback latency without a broker, so that results from different machines can be
+//! compared.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -19,7 +20,7 @@ pub(crate) fn measure(directory: Option<&Path>) -> io::Result<Report> {
         .percentiles("loopback_round_trip_", echoes()?))
 }
 
-/// Of a file that grows by 4 KiB each time.
+/// Measures `fdatasync` on a file that grows by 4 KiB before each call.
 pub(crate) fn syncs(directory: Option<&Path>) -> io::Result<Vec<Duration>> {
     let mut file: File = match directory {
         Some(directory) => tempfile::tempfile_in(directory)?,
@@ -28,14 +29,14 @@ pub(crate) fn syncs(directory: Option<&Path>) -> io::Result<Vec<Duration>> {
     let page = [7; 4096];
     let sync = |_| {
         file.write_all(&page)?;
-        let began = Instant::now();
+        let started = Instant::now();
         file.sync_data()?;
-        Ok(began.elapsed())
+        Ok(started.elapsed())
     };
     (0..SYNCS).map(sync).collect()
 }
 
-/// Between two threads, each of which sleeps until the other has written: what no broker can be faster than.
+/// Measures loopback round trips between two blocking threads, a lower bound for any broker.
 fn echoes() -> io::Result<Vec<Duration>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut near = TcpStream::connect(listener.local_addr()?)?;
@@ -52,10 +53,10 @@ fn echoes() -> io::Result<Vec<Duration>> {
     let mut message = [0; MESSAGE_BYTES];
     let mut times = Vec::with_capacity(ROUND_TRIPS);
     for _ in 0..ROUND_TRIPS {
-        let began = Instant::now();
+        let started = Instant::now();
         near.write_all(&message)?;
         near.read_exact(&mut message)?;
-        times.push(began.elapsed());
+        times.push(started.elapsed());
     }
     drop(near);
     echo.join().expect("the echo does not panic")?;

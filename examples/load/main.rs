@@ -1,21 +1,22 @@
-//! Loads a broker with raw, pre-encoded requests, so that what is measured is the broker and not a client library.
+//! Loads a broker with raw, pre-encoded requests, so that it measures the broker and not a client
+//! library.
 //!
 //! ```text
 //! cargo build --release && cargo run --release --example load -- raw --size 1024 --partitions 6 --connections 4
 //! cargo run --release --example load -- single --durability fsync
-//! cargo run --release --example load -- rate --broker 127.0.0.1:9092 --pid 4711      # a broker that runs already
+//! cargo run --release --example load -- rate --broker 127.0.0.1:9092 --pid 4711      # a running broker
 //! cargo run --release --example load -- start --broker 127.0.0.1:9092 --command "program arguments"
 //! ```
 //!
-//! On a machine where load and broker share cores, broker CPU for each record is the figure to compare; records for each
-//! second are not. Every case that produces checks that what was acknowledged is there. `benches/compare` runs these cases on
-//! two brokers in turn.
+//! When the load generator and the broker share cores, compare broker CPU per record and not
+//! records per second. Every case that produces checks that all acknowledged records were stored.
+//! `benches/compare` runs these cases on two brokers in turn.
 
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
     missing_docs,
-    reason = "a program of its own, with clocks, threads and standard output"
+    reason = "a standalone program that uses real clocks, threads and standard output"
 )]
 
 mod bare;
@@ -47,76 +48,78 @@ use clap::{Args, Parser, Subcommand};
 use broker::Target;
 use report::Report;
 
-/// Loads a broker with raw, pre-encoded requests and says what that cost.
+/// Loads a broker with raw, pre-encoded requests and reports throughput, latency and CPU time.
 #[derive(Parser)]
 struct Options {
     #[command(flatten)]
-    which: Which,
+    broker_options: BrokerOptions,
     #[command(flatten)]
-    how: How,
+    how: RunOptions,
     #[command(subcommand)]
     case: Case,
 }
 
 /// The broker: a running one, one that `--command` starts, or else Highwater on an empty directory.
 #[derive(Args)]
-struct Which {
+struct BrokerOptions {
     /// Address of the broker.
     #[arg(long, global = true)]
     broker: Option<String>,
-    /// Process id of a broker that runs already, to read its CPU time and memory.
+    /// Process id of a running broker, for reading its CPU time and memory.
     #[arg(long, global = true)]
     pid: Option<i32>,
-    /// Starts the broker; words separated by blanks.
+    /// Command line that starts the broker, with arguments separated by spaces.
     #[arg(long, global = true)]
     command: Option<String>,
-    /// The Highwater to start.
+    /// The Highwater binary to start.
     #[arg(long, global = true, default_value = "target/release/highwater")]
     binary: PathBuf,
-    /// Where it keeps its data; below a new temporary directory unless given.
+    /// Parent of the broker's temporary data directory; defaults to the system's.
     #[arg(long, global = true)]
     directory: Option<PathBuf>,
-    /// Its durability: os or fsync.
+    /// Value of highwater.durability: os or fsync.
     #[arg(long, global = true, default_value = "os")]
     durability: String,
 }
 
 #[derive(Args)]
-struct How {
-    /// Seconds that the broker is loaded.
+struct RunOptions {
+    /// Duration of the load in seconds.
     #[arg(long, global = true, default_value_t = 3.0)]
     seconds: f64,
-    /// Largest segment of the connections; as the route has it, 64 KiB on a loopback, unless given. On an Ethernet it is 1448.
+    /// TCP maximum segment size. 0 uses the route's, which is 64 KiB on loopback and 1448 on
+    /// Ethernet.
     #[arg(long, global = true, default_value_t = 0)]
     segment_bytes: u32,
-    /// One line of JSON.
+    /// Print the result as one line of JSON.
     #[arg(long, global = true)]
     json: bool,
 }
 
 #[derive(Subcommand)]
 enum Case {
-    /// Pre-encoded Produce requests as fast as the broker takes them, read back afterwards.
+    /// Pre-encoded Produce requests at maximum throughput, read back afterwards.
     Raw(raw::Load),
     /// One record in flight.
     Single(single::Load),
-    /// A burst each millisecond, whether or not the last ones are answered; latency counts from the due time.
+    /// Open loop: one burst each millisecond regardless of responses. Latency counts from the due
+    /// time.
     Rate(open_loop::Load),
     /// Reads a topic from its beginning.
     CatchUp(reading::CatchUp),
     /// Readers at the end of a topic that grows at a fixed rate.
     Tail(reading::Tail),
-    /// A producer of librdkafka.
+    /// A librdkafka producer.
     Client(client::Load),
-    /// Connections that say nothing, and a producer beside them.
+    /// Idle connections, and their effect on a producer.
     Idle(connections::Load),
     /// Many partitions: create, fill, stop, start, kill, start.
     Partitions(partitions::Load),
-    /// How soon the member of a new group has its first record.
+    /// Time until the member of a new group receives its first record.
     FirstRecords,
-    /// How soon a broker answers, and what it takes when it does nothing.
+    /// Startup time, and memory and CPU time when idle.
     Start,
-    /// Everything for a while, so that compilers at run time have seen it.
+    /// A mix of loads that warms up a JIT compiler.
     Warm,
     /// 20,000 commits a second.
     Commits,
@@ -126,9 +129,9 @@ enum Case {
     Groups,
     /// Transactions of version 2 (KIP-890), 1,000 a second.
     Transactions,
-    /// The same of version 1.
+    /// Transactions of version 1, 1,000 a second.
     Transactions1,
-    /// What the machine itself can do.
+    /// Disk and loopback latency without a broker.
     Machine,
 }
 
@@ -145,7 +148,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-#[allow(clippy::print_stderr, reason = "what went wrong is no result")]
+#[allow(clippy::print_stderr, reason = "errors do not belong on standard output")]
 fn eprintln_error(error: &io::Error) {
     eprintln!("{error}");
 }
@@ -154,17 +157,17 @@ fn run(options: &Options) -> io::Result<Report> {
     let seconds = options.how.seconds;
     wire::set_segment_bytes(options.how.segment_bytes);
     match &options.case {
-        Case::Machine => return machine::measure(options.which.directory.as_deref()),
-        Case::Start => return start::start(Target::to_start(&options.which)?),
+        Case::Machine => return machine::measure(options.broker_options.directory.as_deref()),
+        Case::Start => return start::start(Target::to_start(&options.broker_options)?),
         Case::Partitions(load) => {
-            let mut target = Target::to_start(&options.which)?;
+            let mut target = Target::to_start(&options.broker_options)?;
             target.start_again()?;
             return load.run(&mut target);
         }
         _ => {}
     }
-    let target = Target::of(&options.which)?;
-    let directory = options.which.directory.as_deref();
+    let target = Target::of(&options.broker_options)?;
+    let directory = options.broker_options.directory.as_deref();
     match &options.case {
         Case::Raw(load) => load.run(&target, seconds, directory),
         Case::Single(load) => load.run(&target, seconds, directory),

@@ -1,5 +1,5 @@
-//! A fixed rate, whether or not the broker keeps up: every latency counts from the time at which a burst was due, so that a
-//! broker or client that stalls is charged in full.
+//! Open-loop load at a fixed rate, whether or not the broker keeps up. Latency counts from the time
+//! at which a burst was due, which avoids coordinated omission.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,12 +14,13 @@ use crate::wire::{Connection, accept};
 
 const PARTITIONS: i32 = 6;
 const WARM: Duration = Duration::from_secs(2);
-/// After the last burst, for all to be read.
+/// Time allowed after the last burst for reading all records.
 const READ_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub(crate) struct Load {
-    /// Records each second: a batch each millisecond, partitions in turn, on one connection.
+    /// Records per second, sent as one batch each millisecond, round-robin over the partitions on
+    /// one connection.
     #[arg(long, default_value_t = 20_000)]
     rate: u64,
     /// Bytes of a value.
@@ -30,15 +31,15 @@ pub(crate) struct Load {
 /// When bursts are due.
 #[derive(Clone, Copy)]
 struct Schedule {
-    began: Instant,
+    started: Instant,
     bursts: u64,
-    /// The first that counts.
+    /// The first burst after the warm-up.
     counted: u64,
 }
 
 impl Schedule {
     fn due(&self, burst: u64) -> Instant {
-        self.began + Duration::from_millis(burst)
+        self.started + Duration::from_millis(burst)
     }
 }
 
@@ -47,10 +48,15 @@ impl Load {
         let mut control = Connection::open(&target.address)?;
         control.create_topic(&target.topic, PARTITIONS)?;
         let records = (self.rate / 1000).max(1) as usize;
-        let batch = Batch::new(&crate::batches::Writer::NOBODY, records, self.size, Codec::None)?;
+        let batch = Batch::new(
+            &crate::batches::ProducerFields::NON_IDEMPOTENT,
+            records,
+            self.size,
+            Codec::None,
+        )?;
         let counted = WARM.min(Duration::from_secs_f64(seconds)).as_millis() as u64;
         let schedule = Schedule {
-            began: Instant::now() + Duration::from_millis(50),
+            started: Instant::now() + Duration::from_millis(50),
             bursts: counted + (seconds * 1e3) as u64,
             counted,
         };
@@ -69,7 +75,8 @@ impl Load {
             .with("client_cores", usage.client_cores()))
     }
 
-    /// Latencies of the acknowledgements and of the reader, and what the counted bursts cost.
+    /// Returns acknowledgement latencies, end-to-end latencies, and the CPU usage of the measured
+    /// bursts.
     fn play(
         &self,
         target: &Target,
@@ -91,7 +98,7 @@ impl Load {
                 let sent = send_bursts(&mut sender, &target.topic, batch, schedule, &failed);
                 note(sent.map(|()| Vec::new()))
             });
-            let take = scope.spawn(|| note(take_answers(receiver, schedule, &failed)));
+            let take = scope.spawn(|| note(receive_responses(receiver, schedule, &failed)));
             let read = scope.spawn(|| note(read_stamps(fetcher, records, schedule, &failed)));
             sleep_until(schedule.due(schedule.counted));
             let meter = Meter::start(target);
@@ -131,7 +138,7 @@ fn send_bursts(
     Ok(())
 }
 
-fn take_answers(
+fn receive_responses(
     mut receiver: Connection,
     schedule: Schedule,
     failed: &AtomicBool,
@@ -174,8 +181,8 @@ pub(crate) fn sleep_until(due: Instant) {
     }
 }
 
-/// Lets this thread sleep as exactly as the machine can; Linux adds up to 50 us otherwise.
+/// Minimizes this thread's timer slack, which is 50 us by default on Linux.
 pub(crate) fn precise_sleep() {
-    // SAFETY: sets a number of the calling thread.
+    // SAFETY: only sets an attribute of the calling thread.
     unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, 1) };
 }

@@ -1,4 +1,5 @@
-//! Many partitions: what creating and filling them costs, what an idle one costs, and how soon the broker serves them again.
+//! Many partitions: the cost of creating and writing them, their idle cost, and the time to serve
+//! them after a restart.
 
 use std::io;
 use std::thread;
@@ -11,32 +12,33 @@ use crate::wire::{Connection, accept, produce_error};
 
 const TOPICS: i32 = 10;
 const SERVED_WITHIN: Duration = Duration::from_secs(300);
-const PAUSE: Duration = Duration::from_millis(1);
+const BACKOFF: Duration = Duration::from_millis(1);
 
 #[derive(clap::Args)]
 pub(crate) struct Load {
-    /// Of ten topics together.
+    /// Total number of partitions, spread over ten topics.
     #[arg(long, default_value_t = 10_000)]
     partitions: i32,
 }
 
 impl Load {
-    /// Creates, writes a record to each, stops, starts, kills, starts.
+    /// Creates the partitions, writes a record to each, then restarts after a clean shutdown and
+    /// after a kill.
     pub(crate) fn run(&self, target: &mut Target) -> io::Result<Report> {
         let each = self.partitions / TOPICS;
         let topics: Vec<String> = (0..TOPICS).map(|n| format!("{}-{n}", target.topic)).collect();
         let mut connection = Connection::open(&target.address)?;
-        let began = Instant::now();
+        let started = Instant::now();
         for topic in &topics {
             connection.create_topic(topic, each)?;
         }
         let mut report = Report::default()
-            .with("create_s", began.elapsed().as_secs_f64())
+            .with("create_s", started.elapsed().as_secs_f64())
             .with("created_memory_mib", target.memory_mib());
-        let began = Instant::now();
+        let started = Instant::now();
         write_each(&mut connection, &topics, each)?;
         report = report
-            .with("first_records_s", began.elapsed().as_secs_f64())
+            .with("first_records_s", started.elapsed().as_secs_f64())
             .with("memory_mib", target.memory_mib())
             .with("descriptors", target.descriptors() as f64);
         drop(connection);
@@ -45,9 +47,9 @@ impl Load {
             let again = start_again(target, &topics, each)?;
             report = report
                 .with(format!("{name}_stop_s"), stopped.as_secs_f64())
-                .with(format!("{name}_answer_s"), again.answer.as_secs_f64())
+                .with(format!("{name}_answer_s"), again.response.as_secs_f64())
                 .with(format!("{name}_served_s"), again.served.as_secs_f64())
-                .with(format!("{name}_each_asked_s"), again.asked.as_secs_f64());
+                .with(format!("{name}_each_asked_s"), again.all_offsets.as_secs_f64());
         }
         Ok(report)
     }
@@ -63,29 +65,29 @@ fn write_each(connection: &mut Connection, topics: &[String], each: i32) -> io::
     Ok(())
 }
 
-/// How long after the start of the process.
-struct Again {
-    answer: Duration,
-    /// Every partition has a leader, and a record is taken.
+/// Times from the start of the process.
+struct RestartTimes {
+    response: Duration,
+    /// Every partition has a leader, and a produce request has succeeded.
     served: Duration,
-    /// Every partition has said where it ends.
-    asked: Duration,
+    /// Every partition has returned its log end offset.
+    all_offsets: Duration,
 }
 
-/// Writes one more record to the first partition of the last topic.
-fn start_again(target: &mut Target, topics: &[String], each: i32) -> io::Result<Again> {
-    let began = Instant::now();
+/// Restarts the broker and writes one more record to the first partition of the last topic.
+fn start_again(target: &mut Target, topics: &[String], each: i32) -> io::Result<RestartTimes> {
+    let started = Instant::now();
     target.start_again()?;
     let mut connection = Connection::open(&target.address)?;
     connection.api_versions()?;
-    let answer = began.elapsed();
+    let response = started.elapsed();
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-    let late = || began.elapsed() > SERVED_WITHIN;
+    let late = || started.elapsed() > SERVED_WITHIN;
     while !connection.has_leaders(&names, each)? {
         if late() {
             return Err(io::Error::other("not every partition has a leader"));
         }
-        thread::sleep(PAUSE);
+        thread::sleep(BACKOFF);
     }
     let last = names.last().copied().unwrap_or_default();
     let request = produce_request(last, &[0], &Batch::of_bytes(1, 100, Codec::None)?);
@@ -97,15 +99,17 @@ fn start_again(target: &mut Target, topics: &[String], each: i32) -> io::Result<
             return Err(io::Error::other(format!("Produce: error {code}")));
         }
     }
-    let served = began.elapsed();
+    let served = started.elapsed();
     let mut records = 0;
     for topic in &names {
         records += connection.records_in(topic, each)?;
     }
-    let asked = began.elapsed();
+    let all_offsets = started.elapsed();
     let least = u64::from((each * TOPICS).unsigned_abs()) + 1;
     if records < least {
-        return Err(io::Error::other(format!("{records} records of at least {least}")));
+        return Err(io::Error::other(format!(
+            "found {records} records, expected at least {least}"
+        )));
     }
-    Ok(Again { answer, served, asked })
+    Ok(RestartTimes { response, served, all_offsets })
 }

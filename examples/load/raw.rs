@@ -1,4 +1,4 @@
-//! Pre-encoded Produce requests as fast as the broker takes them: its ceiling, and its CPU for a record.
+//! Pre-encoded Produce requests at maximum throughput, and the broker's CPU time per record.
 
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::report::Report;
 use crate::wire::{Connection, accept};
 
 const READ_BACK_WITHIN: Duration = Duration::from_secs(60);
-/// What one case writes at most, so that it stays in the page cache.
+/// Upper bound on the bytes that one case writes, so that they stay in the page cache.
 const BYTES_MAX: u64 = 2 << 30;
 
 #[derive(clap::Args)]
@@ -31,21 +31,20 @@ pub(crate) struct Load {
     pub(crate) per_request: i32,
     #[arg(long, default_value_t = 4)]
     pub(crate) connections: usize,
-    /// Requests on their way on each connection.
+    /// Requests in flight on each connection.
     #[arg(long, default_value_t = 5)]
     pub(crate) in_flight: usize,
     #[arg(long, value_enum, default_value = "none")]
     pub(crate) codec: Codec,
-    /// Then send the same to a program that only receives and writes it.
+    /// Also send the same requests to a baseline server that only receives and writes them.
     #[arg(long)]
     pub(crate) beside_bare: bool,
 }
 
-/// What was written.
 pub(crate) struct Written {
     /// Records in the topic.
     pub(crate) stored: u64,
-    /// Of these, in the time that counts.
+    /// Records written during the measured interval.
     pub(crate) records: u64,
     pub(crate) requests: u64,
     pub(crate) usage: Usage,
@@ -66,7 +65,7 @@ impl Load {
         Ok(report.with("bare_us_per_record", bare.as_secs_f64() * 1e6))
     }
 
-    /// CPU that a record takes which is only received and written.
+    /// Returns the baseline server's CPU time per record.
     fn bare(&self, topic: &str, time: Duration, directory: Option<&Path>) -> io::Result<Duration> {
         let batch = Batch::of_bytes(self.batch_bytes, self.size, self.codec)?;
         let requests = self.requests(topic, &batch);
@@ -106,7 +105,7 @@ impl Load {
             .with("memory_mib", target.memory_mib()))
     }
 
-    /// Makes the topic and writes until the time or the bytes are over.
+    /// Creates the topic and writes until `time` has passed or `bytes_max` are written.
     pub(crate) fn write(
         &self,
         target: &Target,
@@ -117,7 +116,7 @@ impl Load {
         let requests = self.requests(&target.topic, &batch);
         let mut control = Connection::open(&target.address)?;
         control.create_topic(&target.topic, self.partitions)?;
-        // A partition that nobody has written to is made on disk with its first record, which is another case.
+        // A partition's directory is created by its first append; keep that out of the measurement.
         for request in &requests {
             control.send(request)?;
             accept(control.receive()?)?;
@@ -137,7 +136,8 @@ impl Load {
         })
     }
 
-    /// Requests that were acknowledged on all connections, until the time or the bytes are over.
+    /// Sends on all connections until `end` or `bytes_max`. Returns the number of acknowledged
+    /// requests.
     fn repeat_all(
         &self,
         address: &str,
@@ -151,7 +151,7 @@ impl Load {
         thread::scope(|scope| {
             let send = |number: usize| {
                 let mut requests = requests.to_vec();
-                // Each connection begins with another partition.
+                // Each connection starts with a different partition.
                 let first = number % requests.len();
                 requests.rotate_left(first);
                 scope.spawn(move || repeat(address, &requests, self.in_flight, quota.max(1), end))
@@ -175,7 +175,8 @@ impl Load {
     }
 }
 
-/// Keeps `in_flight` requests on their way until `end` or until `quota` were sent; how many were acknowledged.
+/// Keeps `in_flight` requests in flight until `end` or until `quota` were sent. Returns the number
+/// acknowledged.
 fn repeat(
     address: &str,
     requests: &[Vec<u8>],
@@ -200,7 +201,7 @@ fn repeat(
     }
 }
 
-/// Small and large, plain and compressed, written and read, until the time is over.
+/// Writes and reads small, large, uncompressed and compressed batches for `seconds`.
 pub(crate) fn warm(target: &Target, seconds: f64) -> io::Result<Report> {
     let end = Instant::now() + Duration::from_secs_f64(seconds);
     let plain = Load {

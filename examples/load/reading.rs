@@ -1,4 +1,4 @@
-//! Reading: from the beginning of a topic that is larger than any cache of the broker, and at the end of one that grows.
+//! Catch-up reads of a topic that exceeds the broker's caches, and tail reads of a growing topic.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,7 +18,7 @@ const TAIL_PARTITIONS: i32 = 6;
 const SIZE: usize = 1024;
 const WRITE_WITHIN: Duration = Duration::from_secs(60);
 const READ_WITHIN: Duration = Duration::from_secs(120);
-/// Records of each millisecond and batches that they are sent in.
+/// Records per millisecond, and the number of batches that carry them.
 const TAIL_RECORDS: usize = 48;
 const TAIL_BATCHES: u64 = 3;
 
@@ -27,7 +27,7 @@ pub(crate) struct CatchUp {
     /// Readers, each of which reads everything.
     #[arg(long, value_delimiter = ',', default_value = "1,4")]
     readers: Vec<usize>,
-    /// Bytes of the topic in MiB.
+    /// Size of the topic in MiB.
     #[arg(long, default_value_t = 1024)]
     mib: u64,
 }
@@ -74,7 +74,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// 48,000 records of 1 KiB a second. Each reader must have all of it in the end.
+    /// Produces 48,000 records of 1 KiB a second. Every reader must receive all of them.
     pub(crate) fn run(&self, target: &Target, seconds: f64) -> io::Result<Report> {
         Connection::open(&target.address)?.create_topic(&target.topic, TAIL_PARTITIONS)?;
         let (written, over) = (AtomicU64::new(0), AtomicBool::new(false));
@@ -96,7 +96,7 @@ impl Tail {
         let (usage, bytes) = thread::scope(|scope| {
             let readers: Vec<_> = (0..self.readers).map(|_| scope.spawn(read)).collect();
             let meter = Meter::start(target);
-            let records = pace(target, Duration::from_secs_f64(seconds));
+            let records = produce_at_fixed_rate(target, Duration::from_secs_f64(seconds));
             let usage = meter.stop();
             written.store(*records.as_ref().unwrap_or(&0), Ordering::Release);
             over.store(true, Ordering::Release);
@@ -114,10 +114,10 @@ impl Tail {
     }
 }
 
-/// Three batches each millisecond on one connection; how many records.
-fn pace(target: &Target, time: Duration) -> io::Result<u64> {
+/// Sends three batches each millisecond on one connection. Returns the number of records.
+fn produce_at_fixed_rate(target: &Target, time: Duration) -> io::Result<u64> {
     let batch = Batch::new(
-        &crate::batches::Writer::NOBODY,
+        &crate::batches::ProducerFields::NON_IDEMPOTENT,
         TAIL_RECORDS / TAIL_BATCHES as usize,
         SIZE,
         Codec::None,
@@ -128,19 +128,19 @@ fn pace(target: &Target, time: Duration) -> io::Result<u64> {
     let mut receiver = sender.try_clone()?;
     let bursts = time.as_millis() as u64;
     thread::scope(|scope| {
-        let answers = scope.spawn(move || {
+        let responses = scope.spawn(move || {
             (0..bursts * TAIL_BATCHES).try_for_each(|_| accept(receiver.receive()?))
         });
         precise_sleep();
-        let began = Instant::now();
+        let started = Instant::now();
         let mut turn = requests.iter().cycle();
         for burst in 0..bursts {
-            sleep_until(began + Duration::from_millis(burst));
+            sleep_until(started + Duration::from_millis(burst));
             for request in turn.by_ref().take(TAIL_BATCHES as usize) {
                 sender.send(request)?;
             }
         }
-        answers.join().expect("the receiver does not panic")?;
+        responses.join().expect("the receiver does not panic")?;
         Ok(bursts * TAIL_BATCHES * batch.records)
     })
 }

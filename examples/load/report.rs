@@ -1,4 +1,4 @@
-//! What a case has measured: named figures, whose names end in their units.
+//! The result of a case: named figures whose names end in their units.
 
 use std::fmt;
 use std::time::Duration;
@@ -22,7 +22,7 @@ impl Report {
         self.with(name, millis(value))
     }
 
-    /// Percentiles in milliseconds, each name after `prefix`.
+    /// Adds percentiles in milliseconds, with names that start with `prefix`.
     pub(crate) fn percentiles(mut self, prefix: &str, mut times: Vec<Duration>) -> Self {
         times.sort_unstable();
         for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)] {
@@ -47,13 +47,12 @@ impl fmt::Display for Report {
     }
 }
 
-/// The value below which a share of `sorted` lies.
+/// Returns the quantile `share` of `sorted`.
 fn at(sorted: &[Duration], share: f64) -> Duration {
     let index = ((sorted.len() as f64 * share) as usize).min(sorted.len().saturating_sub(1));
     sorted.get(index).copied().unwrap_or_default()
 }
 
-/// The value in the middle.
 pub(crate) fn median(mut times: Vec<Duration>) -> Duration {
     times.sort_unstable();
     at(&times, 0.5)

@@ -1,4 +1,4 @@
-//! One record in flight: the floor of the round trip.
+//! One record in flight: the minimum round-trip time.
 
 use std::io;
 use std::path::Path;
@@ -10,15 +10,15 @@ use crate::machine;
 use crate::report::{Report, median};
 use crate::wire::{Connection, accept};
 
-/// Round trips before those that count.
-const UNCOUNTED: usize = 200;
+/// Warm-up round trips that are not measured.
+const WARM_UP_REQUESTS: usize = 200;
 
 #[derive(clap::Args)]
 pub(crate) struct Load {
     /// Bytes of a value.
     #[arg(long, default_value_t = 100)]
     size: usize,
-    /// Says how far the median is beyond that of a sync of the disk without a broker.
+    /// Also report by how much the median exceeds that of a plain fdatasync.
     #[arg(long)]
     beyond_sync: bool,
 }
@@ -35,7 +35,7 @@ impl Load {
         let meter = Meter::start(target);
         let times = round_trips(target, self.size, Duration::from_secs_f64(seconds))?;
         let usage = meter.stop();
-        let requests = times.len() + UNCOUNTED;
+        let requests = times.len() + WARM_UP_REQUESTS;
         let stored = connection.records_in(&target.topic, 1)?;
         if stored != requests as u64 {
             let text = format!("{requests} records acknowledged, {stored} stored");
@@ -53,7 +53,7 @@ impl Load {
     }
 }
 
-/// Round trips of single records to partition 0 of a topic that is there.
+/// Measures round trips of single records to partition 0 of an existing topic.
 pub(crate) fn round_trips(
     target: &Target,
     size: usize,
@@ -65,15 +65,15 @@ pub(crate) fn round_trips(
     let mut times = Vec::new();
     let mut end = Instant::now() + time;
     for number in 0.. {
-        let began = Instant::now();
-        if began > end && number > UNCOUNTED {
+        let started = Instant::now();
+        if started > end && number > WARM_UP_REQUESTS {
             break;
         }
         connection.send(&request)?;
         accept(connection.receive()?)?;
         match number {
-            ..UNCOUNTED => end = Instant::now() + time,
-            _ => times.push(began.elapsed()),
+            ..WARM_UP_REQUESTS => end = Instant::now() + time,
+            _ => times.push(started.elapsed()),
         }
     }
     Ok(times)

@@ -1,4 +1,4 @@
-//! From the start of the process to its first correct answer, and what it takes when it does nothing.
+//! Time from process start to the first correct response, and resource use when idle.
 
 use std::io;
 use std::thread;
@@ -10,25 +10,25 @@ use crate::fetcher::Fetcher;
 use crate::report::Report;
 use crate::wire::{Connection, produce_error};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_micros(250);
-/// Memory and idle CPU are looked at so long after the start.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
+const BACKOFF: Duration = Duration::from_micros(250);
+/// Memory and idle CPU time are sampled this long after startup.
 const SETTLED: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_secs(3);
+const IDLE_SAMPLE_TIME: Duration = Duration::from_secs(3);
 
 pub(crate) fn start(mut target: Target) -> io::Result<Report> {
-    let began = Instant::now();
-    let answer = until_it_answers(&mut target)?;
-    let record = first_record(&target, began)?;
-    thread::sleep(SETTLED.saturating_sub(began.elapsed()));
+    let started = Instant::now();
+    let response = wait_until_ready(&mut target)?;
+    let record = first_record(&target, started)?;
+    thread::sleep(SETTLED.saturating_sub(started.elapsed()));
     let (memory, cpu) = (target.memory_mib(), target.cpu());
     let meter = Meter::start(&target);
-    thread::sleep(LOOK);
+    thread::sleep(IDLE_SAMPLE_TIME);
     let idle = meter.stop();
     let stop = target.stop(Stop::Clean)?;
-    let again = until_it_answers(&mut target)?;
+    let again = wait_until_ready(&mut target)?;
     Ok(Report::default()
-        .millis("answer_ms", answer)
+        .millis("answer_ms", response)
         .millis("first_record_ms", record)
         .millis("start_cpu_ms", cpu)
         .with("memory_mib", memory)
@@ -37,30 +37,30 @@ pub(crate) fn start(mut target: Target) -> io::Result<Report> {
         .millis("answer_again_ms", again))
 }
 
-/// ApiVersions and Metadata that names the port asked.
-fn until_it_answers(target: &mut Target) -> io::Result<Duration> {
-    let began = Instant::now();
+/// Waits until ApiVersions succeeds and Metadata reports the expected port.
+fn wait_until_ready(target: &mut Target) -> io::Result<Duration> {
+    let started = Instant::now();
     target.spawn()?;
-    while !answers(target) {
-        target.still_runs(began + ANSWER_WITHIN)?;
-        thread::sleep(PAUSE);
+    while !responds(target) {
+        target.check_running(started + STARTUP_TIMEOUT)?;
+        thread::sleep(BACKOFF);
     }
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
-fn answers(target: &Target) -> bool {
+fn responds(target: &Target) -> bool {
     let port = target.address.rsplit(':').next().and_then(|port| port.parse().ok());
-    let ask = || -> io::Result<bool> {
+    let call = || -> io::Result<bool> {
         let mut connection = Connection::open(&target.address)?;
         connection.api_versions()?;
-        let answer = connection.metadata(&[], false)?;
-        Ok(answer.brokers.first().map(|broker| broker.port) == port)
+        let response = connection.metadata(&[], false)?;
+        Ok(response.brokers.first().map(|broker| broker.port) == port)
     };
-    ask().unwrap_or(false)
+    call().unwrap_or(false)
 }
 
-/// A record through a topic that asking for it has made.
-fn first_record(target: &Target, began: Instant) -> io::Result<Duration> {
+/// Produces and fetches one record through an auto-created topic.
+fn first_record(target: &Target, started: Instant) -> io::Result<Duration> {
     let mut connection = Connection::open(&target.address)?;
     let batch = Batch::of_bytes(1, 100, Codec::None)?;
     let request = produce_request(&target.topic, &[0], &batch);
@@ -69,15 +69,15 @@ fn first_record(target: &Target, began: Instant) -> io::Result<Duration> {
         connection.send(&request)?;
         match produce_error(connection.receive()?) {
             0 => break,
-            code if began.elapsed() > ANSWER_WITHIN => {
+            code if started.elapsed() > STARTUP_TIMEOUT => {
                 return Err(io::Error::other(format!("Produce: error {code}")));
             }
-            _ => thread::sleep(PAUSE),
+            _ => thread::sleep(BACKOFF),
         }
     }
     let mut fetcher = Fetcher::open(&target.address, &target.topic, 1)?;
     while fetcher.records == 0 {
         fetcher.poll(|_, _| ())?;
     }
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }

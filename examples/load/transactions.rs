@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::batches::{Batch, Codec, Writer, produce_as};
+use crate::batches::{Batch, Codec, ProducerFields, produce_as};
 use crate::broker::{Meter, Target};
 use crate::report::Report;
 use crate::wire::{Connection, name, produce_error};
@@ -32,18 +32,18 @@ const CONNECTIONS: usize = 64;
 const PARTITIONS: i32 = 6;
 /// A transaction writes to two partitions, five records of 100 bytes to each.
 const RECORDS_EACH: usize = 5;
-/// Of the whole run, each with its CPU and memory.
+/// Number of intervals of the run for which CPU time and memory are reported.
 const PARTS: u32 = 5;
 const READY_WITHIN: Duration = Duration::from_secs(20);
-/// Markers are written behind the answer of EndTxn; after that long they must all be there.
+/// Markers are written after the EndTxn response; all of them must exist within this time.
 const MARKERS_WITHIN: Duration = Duration::from_secs(20);
 
-/// Which rules the requests choose.
+/// The transaction protocol version.
 #[derive(Clone, Copy)]
 pub(crate) enum Version {
-    /// AddPartitionsToTxn before the records; the epoch stays.
+    /// AddPartitionsToTxn precedes the records, and the epoch is unchanged.
     V1,
-    /// KIP-890: the records add their partitions; each end raises the epoch.
+    /// KIP-890: Produce adds its partitions, and each EndTxn bumps the epoch.
     V2,
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn transactions(target: &Target, seconds: u64, version: Version) -> i
         times.add(worker.join().expect("a worker does not panic")?);
     }
     let count = times.ends.len();
-    // A new one: the first may have been closed for being idle so long.
+    // Use a new connection: the broker may have closed the first one as idle.
     check(&mut Connection::open(&target.address)?, &target.topic, count as u64)?;
     Ok(over_time
         .with("transactions_per_s", count as f64 / seconds as f64)
@@ -101,9 +101,9 @@ fn watch(target: &Target, seconds: u64) -> Report {
 
 #[derive(Default)]
 struct Times {
-    /// From the request to the answer of EndTxn.
+    /// Latency of EndTxn.
     ends: Vec<Duration>,
-    /// From the time at which the transaction was due to that answer.
+    /// From the time at which the transaction was due to the EndTxn response.
     whole: Vec<Duration>,
 }
 
@@ -114,7 +114,7 @@ impl Times {
     }
 }
 
-/// A connection with its share of the ids, which take turns.
+/// A connection with its share of the transactional ids, which it uses round-robin.
 struct Worker {
     connection: Connection,
     number: usize,
@@ -128,7 +128,7 @@ struct Producer {
     id: i64,
     epoch: i16,
     sequence: i32,
-    /// Always the same, so that one sequence serves them.
+    /// The same for every transaction, so that one sequence number covers both.
     partitions: [i32; 2],
 }
 
@@ -143,11 +143,11 @@ impl Worker {
 
     fn work(mut self, ready: &Barrier, stop: &AtomicBool) -> io::Result<Times> {
         ready.wait();
-        let began = Instant::now();
+        let started = Instant::now();
         let mut times = Times::default();
         for turn in 0.. {
             let at = turn * CONNECTIONS + self.number;
-            let due = began + Duration::from_secs(1).mul_f64(at as f64 / RATE as f64);
+            let due = started + Duration::from_secs(1).mul_f64(at as f64 / RATE as f64);
             thread::sleep(due.saturating_duration_since(Instant::now()));
             if stop.load(Ordering::Relaxed) {
                 break;
@@ -164,7 +164,7 @@ impl Worker {
         Ok(times)
     }
 
-    /// How long its end took.
+    /// Runs one transaction and returns the latency of its EndTxn.
     fn transaction(&mut self, turn: usize) -> io::Result<Duration> {
         let index = turn % self.producers.len();
         let producer = &mut self.producers[index];
@@ -172,7 +172,7 @@ impl Worker {
         if matches!(self.version, Version::V1) {
             producer.add(&mut self.connection, &self.topic)?;
         }
-        let writer = Writer {
+        let writer = ProducerFields {
             transactional_id: Some(&producer.transactional_id),
             id: producer.id,
             epoch: producer.epoch,
@@ -183,24 +183,24 @@ impl Worker {
         let id = writer.transactional_id;
         let request = produce_as(id, api, &self.topic, &partitions, &batch);
         self.connection.send(&request)?;
-        refuse("Produce", produce_error(self.connection.receive()?))?;
-        let began = Instant::now();
+        check_error_code("Produce", produce_error(self.connection.receive()?))?;
+        let started = Instant::now();
         producer.end(&mut self.connection, self.version, turn % 10 != 9)?;
-        Ok(began.elapsed())
+        Ok(started.elapsed())
     }
 }
 
 impl Producer {
     fn init(connection: &mut Connection, topic: &str, number: usize) -> io::Result<Self> {
         let transactional_id = format!("{topic}-{number}");
-        let asked = InitProducerIdRequest::default()
+        let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(wire_id(&transactional_id)))
             .with_transaction_timeout_ms(60_000);
-        let answer = until_it_is_there("InitProducerId", || {
-            let answer: InitProducerIdResponse = connection.ask(INIT_PRODUCER_ID, &asked)?;
-            Ok((answer.error_code, answer))
+        let response = retry_while_loading("InitProducerId", || {
+            let response: InitProducerIdResponse = connection.call(INIT_PRODUCER_ID, &request)?;
+            Ok((response.error_code, response))
         })?;
-        let (id, epoch) = (answer.producer_id.0, answer.producer_epoch);
+        let (id, epoch) = (response.producer_id.0, response.producer_epoch);
         let first = (number % PARTITIONS as usize) as i32;
         let partitions = [first, (first + 1) % PARTITIONS];
         Ok(Self { transactional_id, id, epoch, sequence: 0, partitions })
@@ -210,15 +210,18 @@ impl Producer {
         let added = AddPartitionsToTxnTopic::default()
             .with_name(name(topic))
             .with_partitions(self.partitions.to_vec());
-        let asked = AddPartitionsToTxnRequest::default()
+        let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(wire_id(&self.transactional_id))
             .with_v3_and_below_producer_id(self.id.into())
             .with_v3_and_below_producer_epoch(self.epoch)
             .with_v3_and_below_topics(vec![added]);
-        let answer: AddPartitionsToTxnResponse = connection.ask(ADD_PARTITIONS_TO_TXN, &asked)?;
-        let results = answer.results_by_topic_v3_and_below.iter();
+        let response: AddPartitionsToTxnResponse =
+            connection.call(ADD_PARTITIONS_TO_TXN, &request)?;
+        let results = response.results_by_topic_v3_and_below.iter();
         let mut codes = results.flat_map(|topic| &topic.results_by_partition);
-        codes.try_for_each(|result| refuse("AddPartitionsToTxn", result.partition_error_code))
+        codes.try_for_each(|result| {
+            check_error_code("AddPartitionsToTxn", result.partition_error_code)
+        })
     }
 
     fn end(
@@ -227,17 +230,19 @@ impl Producer {
         version: Version,
         commits: bool,
     ) -> io::Result<()> {
-        let asked = EndTxnRequest::default()
+        let request = EndTxnRequest::default()
             .with_transactional_id(wire_id(&self.transactional_id))
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
             .with_committed(commits);
-        let answer: EndTxnResponse = connection.ask(version.end_txn(), &asked)?;
-        refuse("EndTxn", answer.error_code)?;
+        let response: EndTxnResponse = connection.call(version.end_txn(), &request)?;
+        check_error_code("EndTxn", response.error_code)?;
         match version {
             Version::V1 => self.sequence += RECORDS_EACH as i32,
-            // A new epoch counts from 0.
-            Version::V2 => (self.id, self.epoch) = (answer.producer_id.0, answer.producer_epoch),
+            // Sequence numbers restart at 0 in a new epoch.
+            Version::V2 => {
+                (self.id, self.epoch) = (response.producer_id.0, response.producer_epoch)
+            }
         }
         Ok(())
     }
@@ -247,36 +252,39 @@ fn wire_id(id: &str) -> TransactionalId {
     TransactionalId(StrBytes::from_string(id.to_owned()))
 }
 
-fn refuse(api: &str, code: i16) -> io::Result<()> {
+fn check_error_code(api: &str, code: i16) -> io::Result<()> {
     if code == 0 { Ok(()) } else { Err(io::Error::other(format!("{api}: error {code}"))) }
 }
 
-/// Has the topic of transactions made.
+/// Triggers the creation of `__transaction_state`.
 fn find_coordinator(connection: &mut Connection) -> io::Result<()> {
-    let asked = FindCoordinatorRequest::default()
+    let request = FindCoordinatorRequest::default()
         .with_key_type(TRANSACTION)
         .with_coordinator_keys(vec![StrBytes::from_static_str("load")]);
-    until_it_is_there("FindCoordinator", || {
-        let answer: FindCoordinatorResponse = connection.ask(FIND_COORDINATOR, &asked)?;
-        let code = answer.coordinators.first().map_or(-1, |coordinator| coordinator.error_code);
+    retry_while_loading("FindCoordinator", || {
+        let response: FindCoordinatorResponse = connection.call(FIND_COORDINATOR, &request)?;
+        let code = response.coordinators.first().map_or(-1, |coordinator| coordinator.error_code);
         Ok((code, ()))
     })
 }
 
-/// A broker that has just made the topic of transactions asks for patience.
-fn until_it_is_there<T>(api: &str, mut ask: impl FnMut() -> io::Result<(i16, T)>) -> io::Result<T> {
-    const LOADING_OR_NOT_THERE: [i16; 3] = [14, 15, 16];
+/// Retries while the coordinator is loading or unavailable.
+fn retry_while_loading<T>(
+    api: &str,
+    mut call: impl FnMut() -> io::Result<(i16, T)>,
+) -> io::Result<T> {
+    const COORDINATOR_UNAVAILABLE: [i16; 3] = [14, 15, 16];
     let limit = Instant::now() + READY_WITHIN;
     loop {
-        let (code, answer) = ask()?;
-        if !LOADING_OR_NOT_THERE.contains(&code) || Instant::now() > limit {
-            return refuse(api, code).map(|()| answer);
+        let (code, response) = call()?;
+        if !COORDINATOR_UNAVAILABLE.contains(&code) || Instant::now() > limit {
+            return check_error_code(api, code).map(|()| response);
         }
         thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// Every record is there, and a marker in each partition of each transaction.
+/// Checks that all records exist, and a marker in each partition of each transaction.
 fn check(connection: &mut Connection, topic: &str, transactions: u64) -> io::Result<()> {
     let expected = transactions * 2 * (RECORDS_EACH as u64 + 1);
     let limit = Instant::now() + MARKERS_WITHIN;
@@ -287,7 +295,7 @@ fn check(connection: &mut Connection, topic: &str, transactions: u64) -> io::Res
         }
         if stored > expected || Instant::now() > limit {
             return Err(io::Error::other(format!(
-                "{expected} records and markers, {stored} stored"
+                "expected {expected} records and markers, found {stored}"
             )));
         }
         thread::sleep(Duration::from_millis(20));

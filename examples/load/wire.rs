@@ -1,4 +1,5 @@
-//! Just enough of the protocol to load a broker: connections, frames, answers to Produce.
+//! The minimum of the protocol that the load generator needs: connections, frames and Produce
+//! responses.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,61 +14,62 @@ use socket2::{Domain, Socket, Type};
 const API_VERSIONS: i16 = 18;
 /// UNKNOWN_SERVER_ERROR.
 const UNKNOWN: i16 = -1;
-/// A broker that does not answer for so long has failed.
+/// A broker that does not respond within this time has failed.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 static SEGMENT_BYTES: AtomicU32 = AtomicU32::new(0);
 
 pub(crate) struct Connection {
     stream: BufReader<TcpStream>,
-    answer: Vec<u8>,
+    response: Vec<u8>,
 }
 
 impl Connection {
     pub(crate) fn open(address: &str) -> io::Result<Self> {
         let stream = connect(address)?;
-        Ok(Self { stream: BufReader::with_capacity(1 << 16, stream), answer: Vec::new() })
+        Ok(Self { stream: BufReader::with_capacity(1 << 16, stream), response: Vec::new() })
     }
 
-    /// For a connection that hardly says anything.
+    /// Opens a connection with a small buffer, for idle connections.
     pub(crate) fn open_small(address: &str) -> io::Result<Self> {
         let stream = connect(address)?;
-        Ok(Self { stream: BufReader::with_capacity(64, stream), answer: Vec::new() })
+        Ok(Self { stream: BufReader::with_capacity(64, stream), response: Vec::new() })
     }
 
     pub(crate) fn try_clone(&self) -> io::Result<Self> {
         let stream = self.stream.get_ref().try_clone()?;
-        Ok(Self { stream: BufReader::with_capacity(1 << 16, stream), answer: Vec::new() })
+        Ok(Self { stream: BufReader::with_capacity(1 << 16, stream), response: Vec::new() })
     }
 
     pub(crate) fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         self.stream.get_mut().write_all(frame)
     }
 
-    /// One response without its length.
+    /// Receives one response, without its length prefix.
     pub(crate) fn receive(&mut self) -> io::Result<&[u8]> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
-        self.answer.resize(u32::from_be_bytes(length) as usize, 0);
-        self.stream.read_exact(&mut self.answer)?;
-        Ok(&self.answer)
+        self.response.resize(u32::from_be_bytes(length) as usize, 0);
+        self.stream.read_exact(&mut self.response)?;
+        Ok(&self.response)
     }
 
-    /// Sends a request of a flexible version and decodes its answer.
-    pub(crate) fn ask<R: Decodable>(
+    /// Sends a request of a flexible version and decodes its response.
+    pub(crate) fn call<R: Decodable>(
         &mut self,
         api: (i16, i16),
         body: &impl Encodable,
     ) -> io::Result<R> {
         self.send(&request(api, body)?)?;
-        // Correlation id and the tag section of a flexible header, which the answer to ApiVersions has not.
+        // Skip the correlation id and the header's tagged fields, which an ApiVersions response
+        // lacks.
         let head = if api.0 == API_VERSIONS { 4 } else { 5 };
-        let mut answer = Bytes::copy_from_slice(&self.receive()?[head..]);
-        R::decode(&mut answer, api.1).map_err(io::Error::other)
+        let mut response = Bytes::copy_from_slice(&self.receive()?[head..]);
+        R::decode(&mut response, api.1).map_err(io::Error::other)
     }
 }
 
-/// Connects with segments as large as the route has them, or as [`set_segment_bytes`] says.
+/// Connects with the route's maximum segment size, or the one given to [`set_segment_bytes`].
 pub(crate) fn connect(address: &str) -> io::Result<TcpStream> {
     let address = address.parse::<SocketAddr>().map_err(io::Error::other)?;
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
@@ -81,8 +83,9 @@ pub(crate) fn connect(address: &str) -> io::Result<TcpStream> {
     Ok(socket.into())
 }
 
-/// Segments of all connections to come. Those of a loopback, 64 KiB, fill the receive buffers that brokers ask for by default,
-/// 100 KiB, with one or two of them, and TCP then waits for its timers now and then. On an Ethernet they have 1,448 bytes.
+/// Sets the TCP maximum segment size of later connections. One or two 64 KiB loopback segments fill
+/// a broker's default 100 KiB receive buffer, and TCP then occasionally stalls on its timers.
+/// Ethernet segments have 1,448 bytes.
 pub(crate) fn set_segment_bytes(bytes: u32) {
     SEGMENT_BYTES.store(bytes, Ordering::Relaxed);
 }
@@ -113,15 +116,16 @@ pub(crate) fn frame(api: (i16, i16), body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// The first error code in an answer to Produce 9 to 12; 0 if every partition has taken its batch.
-pub(crate) fn produce_error(answer: &[u8]) -> i16 {
-    first_error(answer).unwrap_or(UNKNOWN)
+/// Returns the first error code in a response to Produce v9 to v12, or 0 if all partitions
+/// succeeded.
+pub(crate) fn produce_error(response: &[u8]) -> i16 {
+    first_error(response).unwrap_or(UNKNOWN)
 }
 
-/// `None` if the answer is cut short.
-fn first_error(answer: &[u8]) -> Option<i16> {
+/// Returns `None` if the response is truncated.
+fn first_error(response: &[u8]) -> Option<i16> {
     // Correlation id and the tags of the header.
-    let mut rest = answer.get(5..)?;
+    let mut rest = response.get(5..)?;
     for _ in 0..take_length(&mut rest)? {
         let name = take_length(&mut rest)?;
         rest = rest.get(name..)?;
@@ -131,7 +135,7 @@ fn first_error(answer: &[u8]) -> Option<i16> {
             if code != 0 {
                 return Some(code);
             }
-            // No errors of single records, no message, no tags: one byte each.
+            // Empty record errors, error message and tagged fields take one byte each.
             rest = rest.get(30 + 3..)?;
         }
         rest = rest.get(1..)?;
@@ -153,15 +157,15 @@ fn take_length(rest: &mut &[u8]) -> Option<usize> {
     value.checked_sub(1)
 }
 
-/// Takes one answer to Produce.
-pub(crate) fn accept(answer: &[u8]) -> io::Result<()> {
-    match produce_error(answer) {
+/// Fails if a Produce response contains an error.
+pub(crate) fn accept(response: &[u8]) -> io::Result<()> {
+    match produce_error(response) {
         0 => Ok(()),
         code => Err(io::Error::other(format!("Produce: error {code}"))),
     }
 }
 
-/// Compact lengths are one more than what they count.
+/// A compact length is encoded as the length plus one.
 pub(crate) fn put_length(out: &mut Vec<u8>, length: usize) {
     put_unsigned(out, length as u64 + 1);
 }

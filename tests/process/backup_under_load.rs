@@ -1,8 +1,10 @@
-//! Backups of a broker under load, restored and looked at with clients: transactions with offsets in them, plain producers,
-//! committing groups and a topic that is being compacted.
+//! Backs up a broker under load, restores the backups and verifies them with clients. The load
+//! consists of transactions that commit offsets, a plain producer, a committing group and a
+//! compacted topic.
 //!
-//! Transaction i writes i to every partition of a topic and commits offset i of a group; every fourth is aborted. A restored
-//! broker must have exactly the committed transactions up to the offset that it has, in every partition.
+//! Transaction i writes i to every partition of a topic and commits offset i for a group; every
+//! fourth transaction is aborted. In every partition, a restored broker must have exactly the
+//! committed transactions up to the group's offset.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,7 +47,7 @@ fn steps_between_backups() -> usize {
     short_or_long(6, 15)
 }
 
-/// How far the loads are, as acknowledged.
+/// The acknowledged progress of the workloads.
 #[derive(Default)]
 struct Acknowledged {
     transactions: AtomicI64,
@@ -111,7 +113,10 @@ fn rounds(address: &str, state: &Acknowledged, done: &Sender<()>) {
         for key in 0..KEYS {
             let key = key.to_string();
             let record = BaseRecord::to(COMPACTED).partition(0).key(&key).payload(&value);
-            producer.send(record).map_err(|(error, _)| error).expect("room");
+            producer
+                .send(record)
+                .map_err(|(error, _)| error)
+                .expect("space in the producer's queue");
         }
         producer.flush(PATIENCE).expect("acknowledged");
         state.rounds.fetch_add(1, Ordering::SeqCst);
@@ -128,7 +133,7 @@ fn create_compacted(address: &str) {
     let options = AdminOptions::new().request_timeout(Some(PATIENCE));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let results = runtime.block_on(admin.create_topics([&topic], &options)).expect("an answer");
+    let results = runtime.block_on(admin.create_topics([&topic], &options)).expect("a response");
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
 
@@ -140,7 +145,7 @@ fn highwater(arguments: &[&str]) {
     println!("{}", String::from_utf8_lossy(&ended.stdout));
 }
 
-/// How far the loads were at some moment, as acknowledged.
+/// A snapshot of [`Acknowledged`], with its time.
 #[derive(Clone, Copy)]
 struct Far {
     at: u128,
@@ -161,7 +166,8 @@ impl Far {
     }
 }
 
-/// A broker under all loads; `step` is called whenever each of them has gone some steps further, with the number of the call.
+/// Runs all workloads against a new broker. Calls `step` with the call number each time that all of
+/// them have made progress.
 fn under_load(
     (data, address): (&Path, &str),
     settings: &[String],
@@ -246,13 +252,13 @@ fn one_backup_can_be_taken_back_to_any_moment_in_it() {
         highwater(&[&["restore", &archive, "--at", &at][..], &named].concat());
         let directories = format!("log.dirs={},{}", a.display(), b.display());
         let (committed, records) = look_at((&a, &b), mark, &[directories], number);
-        // One of each may have been under way.
+        // One transaction and one batch may have been in flight.
         assert!(committed <= mark.transactions + 1, "{committed} of {}", mark.transactions);
         assert!(records <= mark.records + 20, "{records} of {}", mark.records);
     }
 }
 
-/// As `date -u` writes it.
+/// Formats a time as ISO 8601, independently of the product's code.
 fn iso(millis: u128) -> String {
     let seconds = format!("@{}.{:03}", millis / 1000, millis % 1000);
     let said =
@@ -260,7 +266,7 @@ fn iso(millis: u128) -> String {
     String::from_utf8(said.expect("date").stdout).expect("text").trim().to_owned()
 }
 
-/// What was created by then is there, and what was created later is not.
+/// Verifies a point-in-time restore: topics created before that time exist, and later ones do not.
 fn look_at(
     (first, second): (&Path, &Path),
     mark: &Far,
@@ -287,7 +293,8 @@ fn look_at(
     found
 }
 
-/// Everything that was acknowledged, transactions whole, offsets within their logs.
+/// Verifies a restore: all acknowledged data exists, transactions are atomic, and committed offsets
+/// are within their logs.
 fn look(directory: &Path, least: &Far) {
     let address = free_address();
     let mut broker = BrokerProcess::start(directory, &address, &[]);
@@ -298,9 +305,9 @@ fn look(directory: &Path, least: &Far) {
     assert!(checked >= PARTITIONS, "{checked} partitions");
 }
 
-/// How many transactions and records there are.
+/// Returns the numbers of transactions and of plain records.
 fn look_with_clients(address: &str, least: &Far) -> (i64, i64) {
-    // What was open is aborted.
+    // Abort the transaction that was open.
     drop(V1::take_over(address, "id"));
     let places: Vec<(&str, i32)> = (0..PARTITIONS).map(|partition| (WHOLE, partition)).collect();
     let reader = Reader { address };
@@ -323,7 +330,8 @@ fn look_with_clients(address: &str, least: &Far) -> (i64, i64) {
     (committed, records.len() as i64)
 }
 
-/// What the broker has made of the restored files is as Kafka would have written it.
+/// Verifies that the restored files are as Kafka would have written them. Returns the number of
+/// partitions.
 fn check_files(directory: &Path) -> i32 {
     highwater(&["dump", "--verify", directory.to_str().expect("text")]);
     let mut checked = 0;
@@ -340,7 +348,7 @@ fn check_files(directory: &Path) -> i32 {
 fn newest_values(reader: &Reader<'_>, least: &Far) {
     let log = reader.read((COMPACTED, 1), &[(COMPACTED, 0)]);
     let mut newest: BTreeMap<usize, i64> = BTreeMap::new();
-    // Keys come round after round in one order; compaction takes whole old ones away.
+    // Every round writes the keys in the same order, and compaction removes only older values.
     let values = &log[&(COMPACTED.to_owned(), 0)];
     for (at, value) in values.iter().rev().take(KEYS as usize).enumerate() {
         newest.insert(at, value.trim().parse().expect("a number"));

@@ -1,4 +1,5 @@
-//! The broker as a process that is killed with -9, and what tests of that kind need beside it.
+//! A broker process that can be killed and restarted on a fixed address, and librdkafka clients for
+//! it.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,14 +15,14 @@ use rdkafka::producer::{BaseRecord, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use socket2::{Domain, Socket, Type};
 
-/// No sign of life for this long is a failure.
+/// A test fails if it makes no progress for this long.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The broker as its own process; dropped, it is killed.
+/// The broker as a child process; killed when dropped.
 pub struct BrokerProcess(Child);
 
 impl BrokerProcess {
-    /// Starts it with `settings` beside the defaults.
+    /// Starts the broker with additional `settings`.
     pub fn start(data: &Path, address: &str, settings: &[String]) -> Self {
         let process = Command::new(env!("CARGO_BIN_EXE_highwater"))
             .args(["--data-dir", data.to_str().expect("plain text"), "--listen", address])
@@ -38,17 +39,17 @@ impl BrokerProcess {
         self.0.wait().expect("it ends");
     }
 
-    /// A clean stop.
+    /// Shuts the broker down cleanly.
     pub fn stop(&mut self) {
         let pid = i32::try_from(self.0.id()).expect("a process id is a small number");
-        // SAFETY: sends a signal to a child of ours that has not been waited for.
+        // SAFETY: signals a child that has not been reaped yet.
         assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
-        assert!(self.0.wait().expect("it ends").success(), "a clean stop");
+        assert!(self.0.wait().expect("it ends").success(), "a clean shutdown");
     }
 
     pub fn assert_alive(&mut self, round: u64) {
         let ended = self.0.try_wait().expect("its state");
-        assert!(ended.is_none(), "the broker ended by itself in round {round}: {ended:?}");
+        assert!(ended.is_none(), "the broker exited unexpectedly in round {round}: {ended:?}");
     }
 }
 
@@ -59,19 +60,20 @@ impl Drop for BrokerProcess {
     }
 }
 
-/// Clients that come back soon after the broker does.
+/// Returns a client configuration that reconnects quickly after a restart.
 pub fn config(address: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address).set("broker.address.family", "v4");
     config.set("reconnect.backoff.ms", "10").set("reconnect.backoff.max.ms", "100");
     config.set("retry.backoff.ms", "10").set("retry.backoff.max.ms", "100");
-    // Else librdkafka may wait for ever for a coordinator that it has replaced (confluentinc/librdkafka#5511).
+    // Otherwise librdkafka may wait forever for a coordinator that it has replaced
+    // (confluentinc/librdkafka#5511).
     config.set("metadata.recovery.strategy", "none");
     config.set("log_level", "0");
     config
 }
 
-/// The random numbers of a run: of `HIGHWATER_SEED`, or always the same ones.
+/// Returns a generator seeded with `HIGHWATER_SEED`, or with a fixed seed, and prints the seed.
 pub fn seeded() -> SeededRandom {
     let seed =
         std::env::var("HIGHWATER_SEED").map_or(20_261, |text| text.parse().expect("a number"));
@@ -79,7 +81,7 @@ pub fn seeded() -> SeededRandom {
     SeededRandom::new(seed)
 }
 
-/// Hands a record to a producer; `flush` waits for it.
+/// Queues a record; `flush` waits for its acknowledgement.
 pub fn send<C: ProducerContext<DeliveryOpaque = ()>>(
     producer: &ThreadedProducer<C>,
     topic: &str,
@@ -88,15 +90,15 @@ pub fn send<C: ProducerContext<DeliveryOpaque = ()>>(
 ) {
     let record: BaseRecord<'_, str, str> =
         BaseRecord::to(topic).partition(partition).payload(value);
-    producer.send(record).map_err(|(error, _)| error).expect("room in the queue");
+    producer.send(record).map_err(|(error, _)| error).expect("space in the producer's queue");
 }
 
-/// Asks for what a group has committed, and commits for it, without being a member.
+/// Returns a client that reads and commits a group's offsets without joining it.
 pub fn group_client(address: &str, group: &str) -> BaseConsumer {
     config(address).set("group.id", group).create().expect("a consumer")
 }
 
-/// What a group has committed in the first partition of a topic.
+/// Returns a group's committed offset for partition 0 of a topic.
 pub fn committed_offset(group: &BaseConsumer, topic: &str) -> Option<i64> {
     let mut asked = TopicPartitionList::new();
     asked.add_partition(topic, 0);
@@ -114,7 +116,7 @@ pub fn create_topic(address: &str, name: &str, partitions: i32) {
     let options = AdminOptions::new().request_timeout(Some(PATIENCE));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let results = runtime.block_on(admin.create_topics([&topic], &options)).expect("an answer");
+    let results = runtime.block_on(admin.create_topics([&topic], &options)).expect("a response");
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
 

@@ -1,8 +1,10 @@
-//! The process in a hard limit of memory, under more than it can take: it slows, refuses, and lives.
+//! Overloads a broker that has a hard memory limit. It must throttle or reject requests, and
+//! survive.
 //!
-//! The limit is one of address space (`ulimit -v`), above which an allocation fails and the process would abort. Peers send
-//! large frames that stop half-way, ask for everything and read nothing, open connections without end, and bring groups whose
-//! members say as much as they may. Behind each of these short requests must be answered, and in the end everything.
+//! The limit is on address space (`ulimit -v`), so an allocation beyond it would abort the process.
+//! Clients send large frames that stop halfway, request large responses without reading them,
+//! commit many offsets, and join groups with large metadata. Small requests must be served after
+//! each of these phases, and large ones at the end.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -19,8 +21,8 @@ use crate::support::data_directories::DataDirectories;
 use crate::support::group_requests::{commit_request, join_request, offsets_with, text};
 use crate::support::process::Process;
 
-/// The byte budget, and what the process may take in all: code, stacks of threads, and the arenas of the allocator count as
-/// address space whether they are used or not.
+/// The memory budget and the limits for the whole process. Code, thread stacks and allocator arenas
+/// count as address space even if they are unused.
 const BUDGET: &str = "32MiB";
 const RESIDENT_BYTES_MAX: u64 = 192 << 20;
 const ADDRESS_SPACE_KIB: u64 = 3 << 19;
@@ -47,13 +49,13 @@ fn frame(key: i16, version: i16, flexible: bool, body: &impl Encodable) -> Vec<u
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the listener accepts");
-    // Below the time that the broker lets anybody wait for memory.
+    // Shorter than the broker's timeout for requests that wait for memory.
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     stream.set_write_timeout(Some(Duration::from_secs(5))).unwrap();
     stream
 }
 
-/// What is answered, `None` if the connection was closed instead.
+/// Sends a request and returns the response, or `None` if the connection was closed.
 fn ask(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
     stream.write_all(frame).ok()?;
     let mut length = [0; 4];
@@ -81,7 +83,7 @@ fn create_topics(address: SocketAddr) {
     let request = CreateTopicsRequest::default()
         .with_topics((0..TOPICS).map(topic).collect())
         .with_timeout_ms(60_000);
-    let answer = ask(&mut connect(address), &frame(19, 4, false, &request)).expect("an answer");
+    let answer = ask(&mut connect(address), &frame(19, 4, false, &request)).expect("a response");
     let created = CreateTopicsResponse::decode(&mut &answer[4..], 4).expect("decodes");
     assert!(created.topics.iter().all(|topic| topic.error_code == 0), "{created:?}");
 }
@@ -106,7 +108,7 @@ fn fetch_offsets(group: usize) -> Vec<u8> {
     frame(9, 5, false, &request)
 }
 
-/// The most bytes of memory that the process has had in use.
+/// Returns the peak resident memory of the process.
 fn most_resident_bytes(process: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("it lives");
@@ -114,29 +116,30 @@ fn most_resident_bytes(process: &Process) -> u64 {
     kib << 10
 }
 
-/// Short requests on new connections; some may be closed for want of memory, so each has a few tries.
+/// Sends small requests on new connections. The broker may close some for lack of memory, so each
+/// is retried.
 fn assert_answers(address: SocketAddr, when: &str) {
     for _ in 0..5 {
         let answered = (0..10).any(|_| ask(&mut connect(address), &versions()).is_some());
-        assert!(answered, "{when}: short requests are not answered");
+        assert!(answered, "{when}: small requests get no response");
     }
 }
 
-/// Frames of which half is sent, in growing numbers.
+/// Opens connections that each send half of an 8 MiB frame.
 fn half_frames(address: SocketAddr) -> Vec<TcpStream> {
     let send = |_| {
         let mut stream = connect(address);
         stream.set_nonblocking(true).unwrap();
         let mut half = (8_i32 << 20).to_be_bytes().to_vec();
         half.extend_from_slice(&vec![0; 4 << 20]);
-        // As much as the broker takes.
+        // Write as much as the broker accepts.
         let _ = stream.write_all(&half);
         stream
     };
     (0..PEERS).map(send).collect()
 }
 
-/// Peers that send `request` again and again and read nothing.
+/// Opens connections that send `request` repeatedly and read nothing.
 fn silent(address: SocketAddr, request: impl Fn(usize) -> Vec<u8>) -> Vec<TcpStream> {
     let send = |number| {
         let mut stream = connect(address);
@@ -170,7 +173,7 @@ fn a_broker_in_a_hard_limit_of_memory_outlives_more_than_it_can_take() {
         ];
         for (what, attack) in attacks {
             let peers = attack();
-            assert_eq!(broker.ended(), None, "it ended: {what}");
+            assert_eq!(broker.ended(), None, "the broker exited: {what}");
             drop(peers);
             assert_answers(address, what);
             let most = most_resident_bytes(&broker);
@@ -178,8 +181,9 @@ fn a_broker_in_a_hard_limit_of_memory_outlives_more_than_it_can_take() {
             assert!(most < RESIDENT_BYTES_MAX, "{what}: {most} bytes");
         }
     }
-    let answer = ask(&mut connect(address), &everything()).expect("a long answer too");
+    let answer =
+        ask(&mut connect(address), &everything()).expect("large responses are served again");
     assert!(answer.len() > TOPICS * PARTITIONS as usize * 20, "{} bytes", answer.len());
     broker.signal(libc::SIGTERM);
-    assert_eq!(broker.wait(), Some(0), "a clean stop");
+    assert_eq!(broker.wait(), Some(0), "a clean shutdown");
 }

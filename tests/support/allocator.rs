@@ -1,6 +1,6 @@
-//! Counts what this thread allocates, so that tests may run beside each other.
+//! Counts allocations per thread, so that concurrent tests do not disturb each other.
 //!
-//! What C libraries take from the system is not seen: of the codecs that is zstd's state.
+//! Allocations of C libraries, such as zstd's state, are not counted.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -14,7 +14,7 @@ thread_local! {
     static PEAK: Cell<isize> = const { Cell::new(0) };
 }
 
-/// Runs `work`; its result and the most bytes that it held at a time, beyond those held before.
+/// Runs `work`. Returns its result and the peak of the bytes that it had allocated.
 pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = LIVE.get();
     PEAK.set(before);
@@ -22,7 +22,7 @@ pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     (result, usize::try_from(PEAK.get() - before).unwrap_or(0))
 }
 
-/// Runs `work`; its result and the bytes that it left allocated.
+/// Runs `work`. Returns its result and the bytes that it left allocated.
 pub fn held_by<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = LIVE.get();
     let result = work();
@@ -35,7 +35,7 @@ pub fn allocated_bytes() -> usize {
 }
 
 fn count(change: isize) {
-    // A thread that is ending has no counters any more.
+    // The counters of an exiting thread may already be destroyed.
     let _ = TOTAL.try_with(|total| total.set(total.get() + change.max(0).cast_unsigned()));
     let _ = LIVE.try_with(|live| {
         live.set(live.get() + change);
@@ -43,11 +43,11 @@ fn count(change: isize) {
     });
 }
 
-// SAFETY: every call goes to the system's allocator unchanged.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for PerThread {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size().cast_signed());
-        // SAFETY: the caller's promises are those that the system asks for.
+        // SAFETY: the caller upholds the same contract that `System` requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -64,7 +64,7 @@ unsafe impl GlobalAlloc for PerThread {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // Old and new may both exist while bytes are moved.
+        // Both allocations may exist while the bytes are copied.
         count(new_size.cast_signed());
         count(-layout.size().cast_signed());
         // SAFETY: as above.

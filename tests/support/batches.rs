@@ -8,7 +8,7 @@ use highwater::types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
 };
 
-/// Who sends a batch.
+/// The producer fields of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     pub id: i64,
@@ -76,7 +76,7 @@ pub fn one(len: usize, timestamp: i64) -> Vec<u8> {
     batch(&[(&vec![b'x'; len], timestamp)], None)
 }
 
-/// As the checks would have let it through.
+/// Wraps a batch as if it had passed validation.
 pub fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
     CheckedBatch {
         header: BatchHeader::parse(bytes).expect("a header"),
@@ -86,7 +86,7 @@ pub fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
     }
 }
 
-/// As the checks let through what a client sent, with what is known of its transaction.
+/// Like [`checked`], with the given result of transaction verification.
 pub fn admitted(bytes: &[u8], admission: Admission) -> CheckedBatch<'_> {
     CheckedBatch { origin: Origin::Client(admission), ..checked(bytes) }
 }

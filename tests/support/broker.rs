@@ -1,4 +1,4 @@
-//! A broker without front ends, on a directory of its own.
+//! A broker without network listeners, on its own temporary directories.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,14 +31,14 @@ use super::logs::bytes_of;
 use super::simulated_disk::SimulatedDisk;
 
 pub const NODE: BrokerId = BrokerId::new(1);
-/// Longer than any test; nothing waits for it.
+/// A timeout that no test reaches.
 pub const LONG: Duration = Duration::from_secs(600);
-/// Time between two passes of retention.
+/// The interval between two retention checks.
 pub const PASS_MS: i64 = 300_000;
 
-/// A log directory that broker after broker opens.
+/// The directories, settings and clock that successive runs of a broker share.
 pub struct Node {
-    /// Looked at strictly when the node goes.
+    /// Verified when the node is dropped.
     pub directories: DataDirectories,
     pub faults: Arc<Faults>,
     pub settings: BrokerSettings,
@@ -46,7 +46,7 @@ pub struct Node {
     pub budget_bytes: usize,
 }
 
-/// One life of a broker.
+/// One run of a broker, from startup to shutdown or crash.
 pub struct Life {
     pub broker: Arc<Broker>,
     pub shutdown: Shutdown,
@@ -74,7 +74,7 @@ impl Node {
         self.directories.path()
     }
 
-    /// One on a directory that Kafka left, which may hold ACLs.
+    /// A node on a directory written by Kafka, which may contain ACLs.
     pub fn taking_over(directory: tempfile::TempDir) -> Self {
         use highwater::config::{Sources, load};
         let flags = vec![("highwater.allow.unenforced.acls".to_owned(), "true".to_owned())];
@@ -82,22 +82,21 @@ impl Node {
         Self { directories: directory.into(), settings, ..Self::new() }
     }
 
-    /// One with so many log directories.
+    /// A node with `count` log directories.
     pub fn with_directories(count: usize) -> Self {
         Self { directories: DataDirectories::several(count), ..Self::new() }
     }
 
-    /// Its log directories in order.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.directories.paths()
     }
 
-    /// Starts a broker. Called inside a runtime; blocks it, which no test minds.
+    /// Starts a broker. Must be called inside a runtime, and blocks the calling thread.
     pub fn start(&self) -> Life {
         self.try_start().expect("free directories")
     }
 
-    /// As [`Node::start`], where a directory may be refused.
+    /// Like [`Node::start`], but returns the error if a log directory is rejected.
     pub fn try_start(&self) -> Result<Life, OpenDirectoryError> {
         self.begin().map_err(|error| match error {
             StartError::Directory(error) => error,
@@ -105,7 +104,7 @@ impl Node {
         })
     }
 
-    /// As [`Node::start`], where anything may be wrong.
+    /// Like [`Node::start`], but returns any startup error.
     pub fn begin(&self) -> Result<Life, StartError> {
         let files = Arc::new(FaultyFiles(Arc::clone(&self.faults)));
         let env = Env { files, clock: Arc::clone(&self.clock), ..Env::system() };
@@ -133,13 +132,14 @@ impl Node {
         Ok(Life { broker, shutdown, faults: Arc::clone(&self.faults) })
     }
 
-    /// A node on a disk that can be made to fail, at its side `clock`.
+    /// A node on a simulated disk and a manual clock.
     pub fn on(disk: &SimulatedDisk, clock: &Arc<ManualClock>) -> Self {
         let faults = Arc::new(Faults::of(Arc::new(disk.clone())));
         Self { faults, clock: Arc::<ManualClock>::clone(clock), ..Self::new() }
     }
 
-    /// A strict look at everything now, after a life in which each partition was opened and that ended with a clean stop.
+    /// Verifies the directories. Call it after a run that opened every partition and shut down
+    /// cleanly.
     pub fn check(&self) {
         self.directories.check_on(self.faults.below());
     }
@@ -155,7 +155,8 @@ impl Node {
 }
 
 impl Life {
-    /// A stop, a clean one unless the test has put a fault in its way. One that tells of no failure must have left its marks.
+    /// Shuts down, cleanly unless the test has injected a fault. A shutdown that reports success
+    /// must have written its clean shutdown markers.
     pub async fn stop(self) {
         let broker = Arc::clone(&self.broker);
         let mut sound = broker.partitions.directories().to_vec();
@@ -171,7 +172,8 @@ impl Life {
         self.end().await;
     }
 
-    /// Ends without closing anything, as a killed process does. Waits until the directory is free again.
+    /// Stops without closing anything, like a killed process. Waits until the directories are
+    /// unlocked.
     pub async fn crash(self) {
         self.end().await;
     }
@@ -179,7 +181,8 @@ impl Life {
     async fn end(self) {
         self.shutdown.request();
         drop(self.broker);
-        // Housekeeping and the sync thread let go once they have seen the request; the lock is the last to go.
+        // Background threads drop the broker once they see the shutdown request. The lock is
+        // released last.
         let mut locked = self.faults.locked.subscribe();
         locked.wait_for(|locked| *locked == 0).await.expect("the faults outlive the broker");
     }
@@ -195,7 +198,7 @@ impl Life {
         }
     }
 
-    /// Changes configs of a topic past the checks of requests.
+    /// Changes configs of a topic, bypassing request validation.
     pub fn configure(&self, topic: &str, configs: &[(&str, &str)]) {
         let change = |(key, value): &(&str, &str)| ConfigChange {
             resource: ConfigResource::Topic(TopicName::new(topic).unwrap()),
@@ -219,15 +222,15 @@ impl Life {
         }
     }
 
-    /// Waits until the syncs that were asked for before have been done: one that is asked for now comes behind them. Wants the
-    /// topic `probe`, whose durability is `fsync`.
+    /// Waits for all syncs requested so far, by queueing one after them. Requires the topic `probe`
+    /// with durability `fsync`.
     pub async fn synced_so_far(&self) {
         self.send("probe", 0, Acks::All, &super::batches::batch(&[(b"probe", now())], None))
             .await
             .expect("acknowledged");
     }
 
-    /// The end of what is known to be on disk.
+    /// Returns the offset up to which the partition is known to be on disk.
     pub fn synced_end(&self, topic: &str, partition: i32) -> Offset {
         match self.find(topic, partition) {
             Lookup::Open(partition) => partition.synced_end(),
@@ -239,7 +242,7 @@ impl Life {
         delete(&self.broker, name);
     }
 
-    /// Deletes a topic in the middle of something else.
+    /// Returns a closure that deletes a topic, for use as a fault hook.
     pub fn deletion(&self, name: &str) -> impl FnOnce() + Send + use<> {
         let (broker, name) = (Arc::clone(&self.broker), name.to_owned());
         move || delete(&broker, &name)
@@ -253,7 +256,7 @@ impl Life {
         self.broker.find_by_name(topic, PartitionIndex::new(partition))
     }
 
-    /// Begins to produce one batch.
+    /// Starts to produce one batch.
     pub fn produce(
         &self,
         topic: &str,
@@ -278,7 +281,7 @@ impl Life {
         self.broker.produce(Produce { acks, timeout, zstd_allowed, transaction, batches })
     }
 
-    /// Produces one batch and waits for the answer.
+    /// Produces one batch and waits for the result.
     pub async fn send(
         &self,
         topic: &str,
@@ -306,7 +309,7 @@ impl Life {
         }
     }
 
-    /// A fetch of one partition; with a wait if `bytes_min` is given.
+    /// Fetches one partition. The fetch is delayed if `bytes_min` is given and not yet available.
     pub fn fetch(&self, asked: FetchPartition, bytes_min: Option<usize>) -> Step<Answers> {
         self.fetch_as(Isolation::ReadUncommitted, asked, bytes_min)
     }
@@ -336,7 +339,7 @@ impl Life {
         })
     }
 
-    /// What can be read of a partition from `offset` on, at once.
+    /// Fetches a partition from `offset` without waiting.
     pub async fn read(
         &self,
         topic: &str,
@@ -356,7 +359,7 @@ impl Life {
                 return values;
             }
             let bytes = bytes_of(&fetched.records);
-            // The last batch may have been cut, or emptied by the cleaner.
+            // The last batch may be truncated, or emptied by the cleaner.
             let whole = scan::scan(&bytes).last().expect("a whole batch").1;
             from = whole.last_offset().get() + 1;
             values.extend(values_in(&bytes).into_iter().filter(|(at, _)| *at >= offset));

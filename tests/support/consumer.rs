@@ -1,4 +1,5 @@
-//! What a consumer of a log sees, and its digest as `tests/golden/README.md` defines it.
+//! The records that a consumer of a log sees, and their digest as defined in
+//! `tests/golden/README.md`.
 
 use std::collections::HashSet;
 use std::iter::Peekable;
@@ -36,7 +37,8 @@ impl Consumed {
     }
 }
 
-/// Consumes a log from its start, as clients do: control records are not shown, data of aborted transactions is skipped.
+/// Consumes a log from its start offset as a client does, skipping control records and aborted
+/// transactions.
 pub fn consume(view: &LogView, isolation: Isolation) -> Consumed {
     let end = match isolation {
         Isolation::ReadUncommitted => view.log_end,
@@ -65,7 +67,7 @@ pub fn consume(view: &LogView, isolation: Isolation) -> Consumed {
     Consumed { offsets, sha256 }
 }
 
-/// Which batches clients show of an answer that lists these aborted transactions.
+/// Decides which batches a client delivers, given the aborted transactions of a fetch response.
 pub struct Skipping {
     aborted: Peekable<IntoIter<AbortedTransaction>>,
     skipped: HashSet<ProducerId>,
@@ -77,7 +79,7 @@ impl Skipping {
         Self { aborted: aborted.into_iter().peekable(), skipped: HashSet::new() }
     }
 
-    /// Asked of every batch, in order.
+    /// Returns true if the batch is delivered. Must be called for every batch, in order.
     pub fn shows(&mut self, header: &BatchHeader) -> bool {
         while let Some(begun) = self.aborted.next_if(|t| t.first_offset <= header.last_offset()) {
             self.skipped.insert(begun.producer_id);

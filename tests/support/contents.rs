@@ -1,13 +1,11 @@
-//! What a directory holds, for tests that say it stays as it is.
-
-#![allow(clippy::disallowed_methods, reason = "looks at real files")]
+//! A snapshot of a directory, for tests that assert that it is not modified.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::SystemTime;
 
-/// Every name below a directory, with content and time of change of files.
+/// Returns every path under `root`, with the content and modification time of each file.
 pub fn everything(root: &Path) -> BTreeMap<String, Option<(Vec<u8>, SystemTime)>> {
     let mut found = BTreeMap::new();
     let mut left = vec![root.to_owned()];

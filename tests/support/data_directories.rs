@@ -1,11 +1,10 @@
-//! The data directories of a node that a test runs. When the test lets them go they are looked at strictly: partition by
-//! partition, file by file, and by `highwater check`.
+//! The data directories of a broker under test. When they are dropped, every file of every
+//! partition is verified, and `highwater check` runs on them.
 //!
-//! After a clean stop everything must be as Kafka would have left it and a start must find nothing to do; after a kill nothing
-//! that was synced may be missing. Looked at is what the test's own way left: nothing while it panics, nothing while a broker
-//! still runs on it, and nothing that the test has said to be spoilt on purpose.
-
-#![allow(clippy::disallowed_methods, reason = "plays the operator")]
+//! After a clean shutdown, the files must be as Kafka would have left them, and a startup must find
+//! nothing to repair. After a kill, nothing that was synced may be missing. Verification is skipped
+//! while the test is panicking, while a broker still holds the lock, and if the test has marked the
+//! directories as damaged.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +22,7 @@ use super::strict_check::{self, Closed};
 pub struct DataDirectories {
     /// Log directories, the one with the metadata first.
     roots: Vec<TempDir>,
-    /// Where the metadata lies if it is in none of these.
+    /// The metadata directory, if it is separate from the log directories.
     metadata: Option<TempDir>,
     spoilt: AtomicBool,
 }
@@ -38,7 +37,7 @@ impl DataDirectories {
         Self { roots: roots.collect(), metadata: None, spoilt: AtomicBool::new(false) }
     }
 
-    /// As [`DataDirectories::several`], and the metadata lies in a directory of its own.
+    /// Like [`DataDirectories::several`], with a separate metadata directory.
     pub fn with_metadata_apart(count: usize) -> Self {
         let mut all = Self::several(count);
         all.metadata = Some(TempDir::new().expect("a directory for the test"));
@@ -59,23 +58,24 @@ impl DataDirectories {
         self.roots.iter().map(|root| root.path().to_owned()).collect()
     }
 
-    /// Puts another directory in the place of the last one, as a wrong mount does.
+    /// Replaces the last directory, as a wrong mount would. Returns the old one.
     pub fn replace_last(&mut self, by: TempDir) -> TempDir {
         let last = self.roots.last_mut().expect("there is one");
         std::mem::replace(last, by)
     }
 
-    /// The test damages what is in them, or brings them into a state that is reported: they are not looked at.
+    /// Skips the verification on drop, for a test that damages the directories on purpose.
     pub fn are_spoilt(&self) {
         self.spoilt.store(true, Ordering::Relaxed);
     }
 
-    /// A strict look now.
+    /// Verifies the directories now.
     pub fn check(&self) {
         self.check_on(Env::system().files.as_ref());
     }
 
-    /// A strict look at what lies on that disk under these names. What a start would do is looked at on the machine's own alone.
+    /// Verifies the directories on the given file system. `highwater check` runs only on the real
+    /// one.
     pub fn check_on(&self, files: &dyn FileSystem) {
         let mut paths = self.paths();
         paths.retain(|path| is_there(files, &path.join("meta.properties")));
@@ -85,14 +85,15 @@ impl DataDirectories {
         let clean = paths.iter().all(|path| is_there(files, &path.join(".kafka_cleanshutdown")));
         let closed = if clean { Closed::Yes } else { Closed::Killed };
         let is_simulated = !paths.iter().all(|path| path.join("meta.properties").exists());
-        // One of a topic whose deletion the disk has lost is set aside if its name or the record of the deletion is gone too.
+        // A simulated crash can lose the rename of a deleted partition or the record of its
+        // deletion, and the broker then marks the directory as stray.
         let may_have_strays = is_simulated;
         paths.iter().for_each(|path| check_directory(files, path, closed, may_have_strays));
         if is_simulated {
             return;
         }
         paths.extend(self.metadata.as_ref().map(|apart| apart.path().to_owned()));
-        // It brings a runtime of its own, which may not be started inside another one.
+        // The command starts its own runtime, which is not allowed inside another one.
         let started = std::thread::spawn(move || check_start(&paths, closed)).join();
         started.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     }
@@ -120,7 +121,8 @@ fn is_in_use(files: &dyn FileSystem, path: &Path) -> bool {
     matches!(files.lock(&path.join(".lock")), Err(LockError::Held { .. }))
 }
 
-/// Every partition, and no directory that Kafka would not serve or not start with. The metadata log is closed in another way.
+/// Verifies every partition, and that there is no directory that Kafka would ignore or reject. The
+/// metadata log is skipped because it is closed differently.
 fn check_directory(files: &dyn FileSystem, root: &Path, closed: Closed, may_have_strays: bool) {
     let starts = files.read(&root.join("log-start-offset-checkpoint")).expect("readable");
     let starts = String::from_utf8(starts.unwrap_or_default()).expect("text");
@@ -144,7 +146,7 @@ fn check_directory(files: &dyn FileSystem, root: &Path, closed: Closed, may_have
     }
 }
 
-/// What a start would do, without its doing it.
+/// Runs `highwater check`, which reports what a startup would do.
 fn check_start(paths: &[PathBuf], closed: Closed) {
     let words =
         ["highwater", "check", "--json", "--set=highwater.allow.unenforced.acls=true"].into_iter();
@@ -156,5 +158,8 @@ fn check_start(paths: &[PathBuf], closed: Closed) {
     assert!(ran.is_ok(), "{found:#}");
     let none = Value::Array(Vec::new());
     assert_eq!(found["losses"], none, "{found:#}");
-    assert!(closed == Closed::Killed || found["repairs"] == none, "after a clean stop: {found:#}");
+    assert!(
+        closed == Closed::Killed || found["repairs"] == none,
+        "after a clean shutdown: {found:#}"
+    );
 }

@@ -1,4 +1,5 @@
-//! The real disk, or a simulated one, with faults on demand: no space, failing syncs, syncs that wait.
+//! Wraps the real or a simulated disk and injects faults: a full disk, failing syncs and blocked
+//! syncs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use highwater::env::{
 };
 use highwater::types::Timestamp;
 
-/// What happens while a disk is waited for.
+/// A hook that runs inside a disk operation.
 struct Meanwhile(Box<dyn FnOnce() + Send>);
 
 impl std::fmt::Debug for Meanwhile {
@@ -23,7 +24,7 @@ impl std::fmt::Debug for Meanwhile {
     }
 }
 
-/// The disk itself.
+/// The wrapped file system.
 #[derive(Debug)]
 struct Below(Arc<dyn FileSystem>);
 
@@ -33,77 +34,76 @@ impl Default for Below {
     }
 }
 
-/// Switches of the faults.
+/// The switches that inject faults.
 #[derive(Debug, Default)]
 pub struct Faults {
     below: Below,
-    /// Writes to `.log` files fail with "no space left".
+    /// Writes to `.log` files fail with ENOSPC.
     pub full: AtomicBool,
-    /// Writes of the cleaner fail with it.
+    /// The cleaner's writes fail with ENOSPC.
     pub full_when_cleaning: AtomicBool,
     /// Syncs of `.log` files fail.
     pub sync_fails: AtomicBool,
-    /// Whatever needs a descriptor fails with EMFILE: opening or locking a file, and listing, syncing or recursively
-    /// removing a directory.
+    /// Whatever needs a descriptor fails with EMFILE: opening or locking a file, and listing,
+    /// syncing or recursively removing a directory.
     pub no_descriptors: AtomicBool,
     /// Only directory syncs fail with EMFILE.
     pub no_descriptor_for_directory_sync: AtomicBool,
-    /// Syncs of `.log` files done.
+    /// Number of syncs of `.log` files.
     pub syncs: AtomicUsize,
     /// Runs before the next read of a `.log` file, which then fails.
     before_failed_read: Mutex<Option<Meanwhile>>,
     /// Runs before the next removal of a `.deleted` file.
     before_removal: Mutex<Option<Meanwhile>>,
-    /// Each runs before the next sync of the directory of its name.
+    /// Each hook runs before the next sync of the directory with its name.
     before_directory_sync: Mutex<Vec<(String, Meanwhile)>>,
-    /// What the clock shows as the time of each write to a `.log` file.
+    /// A clock, and the milliseconds by which each write to a `.log` file advances it.
     slow_writes: Mutex<Option<(Arc<ManualClock>, i64)>>,
-    /// Times that the cleaner's checkpoint was written.
+    /// Number of times that the cleaner's checkpoint was written.
     pub cleaner_checkpoints: watch::Sender<usize>,
-    /// Log directories that are locked.
+    /// Number of log directories that are locked.
     pub locked: watch::Sender<usize>,
-    /// Changes of the disk until none has an effect any more, as if the process had been killed.
+    /// Modifications left until all further ones fail, as if the process had been killed.
     lives: Mutex<Option<usize>>,
-    /// Whatever lies below fails: the disk is gone.
+    /// All operations under this path fail, as if its disk had failed.
     broken: Mutex<Option<PathBuf>>,
     held: Mutex<bool>,
     released: Condvar,
 }
 
 impl Faults {
-    /// Faults of another disk than the machine's.
+    /// Injects faults into `disk` instead of the real file system.
     pub fn of(disk: Arc<dyn FileSystem>) -> Self {
         Self { below: Below(disk), ..Self::default() }
     }
 
-    /// The disk without the faults.
+    /// Returns the wrapped file system, which has no injected faults.
     pub fn below(&self) -> &dyn FileSystem {
         self.below.0.as_ref()
     }
 
-    /// Syncs of `.log` files wait from now on.
+    /// Blocks syncs of `.log` files until [`Faults::release_syncs`].
     pub fn hold_syncs(&self) {
         *self.held.lock().unwrap() = true;
     }
 
-    /// They go on.
     pub fn release_syncs(&self) {
         *self.held.lock().unwrap() = false;
         self.released.notify_all();
     }
 
-    /// The next read of a `.log` file fails, after `meanwhile` has been done.
+    /// Makes the next read of a `.log` file run a hook and then fail.
     pub fn fail_next_read(&self, meanwhile: impl FnOnce() + Send + 'static) {
         *self.before_failed_read.lock().unwrap() = Some(Meanwhile(Box::new(meanwhile)));
     }
 
-    /// Does something just before the next removal of a `.deleted` file.
+    /// Runs a hook just before the next removal of a `.deleted` file.
     pub fn before_removal(&self, meanwhile: impl FnOnce() + Send + 'static) {
         *self.before_removal.lock().unwrap() = Some(Meanwhile(Box::new(meanwhile)));
     }
 
-    /// Does something just before the next sync of the directory `name`; with a dot at the end of one that begins so: that of a
-    /// partition while it is made.
+    /// Runs a hook just before the next sync of the directory `name`. A name that ends with a dot
+    /// is a prefix, which matches a partition's directory while it is being created.
     pub fn before_directory_sync(&self, name: &str, meanwhile: impl FnOnce() + Send + 'static) {
         let meanwhile = Meanwhile(Box::new(meanwhile));
         self.before_directory_sync.lock().unwrap().push((name.to_owned(), meanwhile));
@@ -125,25 +125,25 @@ impl Faults {
         }
     }
 
-    /// The disk with this directory breaks, or with `None` all of them work again.
+    /// Fails all operations under `directory`. `None` clears the fault.
     pub fn break_below(&self, directory: Option<&Path>) {
         *self.broken.lock().unwrap() = directory.map(Path::to_owned);
     }
 
-    /// The process is killed in effect after so many changes of the disk; `None`: it lives.
+    /// Simulates a kill after this many modifications of the disk. `None` clears the fault.
     pub fn die_after(&self, changes: Option<usize>) {
         *self.lives.lock().unwrap() = changes;
     }
 
-    /// False once that has happened.
+    /// Returns false after the simulated kill.
     pub fn is_alive(&self) -> bool {
         *self.lives.lock().unwrap() != Some(0)
     }
 
-    /// A change of the disk is about to be made.
+    /// Called before every modification of the disk.
     fn change(&self, path: &Path) -> io::Result<()> {
         match &mut *self.lives.lock().unwrap() {
-            Some(0) => return Err(io::Error::other("the process is dead")),
+            Some(0) => return Err(io::Error::other("injected kill of the process")),
             Some(left) => *left -= 1,
             None => {}
         }
@@ -152,7 +152,9 @@ impl Faults {
 
     fn reach(&self, path: &Path) -> io::Result<()> {
         match &*self.broken.lock().unwrap() {
-            Some(broken) if path.starts_with(broken) => Err(io::Error::other("the disk is gone")),
+            Some(broken) if path.starts_with(broken) => {
+                Err(io::Error::other("injected failure of the disk"))
+            }
             _ => Ok(()),
         }
     }
@@ -165,10 +167,10 @@ impl Faults {
         let meanwhile = self.before_failed_read.lock().unwrap().take();
         let Some(Meanwhile(meanwhile)) = meanwhile else { return Ok(()) };
         meanwhile();
-        Err(io::Error::other("the file is gone"))
+        Err(io::Error::other("injected read error"))
     }
 
-    /// Each write to a `.log` file takes so long by `clock`.
+    /// Makes each write to a `.log` file advance `clock` by `step_ms`.
     pub fn slow_writes(&self, clock: &Arc<ManualClock>, step_ms: i64) {
         *self.slow_writes.lock().unwrap() = Some((Arc::clone(clock), step_ms));
     }
@@ -176,7 +178,7 @@ impl Faults {
     fn write(&self) {
         if let Some((clock, step_ms)) = &*self.slow_writes.lock().unwrap() {
             clock.advance_ms(*step_ms);
-            // Gives the CPU up, as a thread does that waits for a disk.
+            // Yield the CPU, as a thread that waits for a disk does.
             std::thread::sleep(Duration::from_micros(10));
         }
     }
@@ -188,7 +190,7 @@ impl Faults {
         }
         self.syncs.fetch_add(1, Ordering::SeqCst);
         if self.sync_fails.load(Ordering::SeqCst) {
-            return Err(io::Error::other("the disk is broken"));
+            return Err(io::Error::other("injected sync error"));
         }
         Ok(())
     }
@@ -210,7 +212,7 @@ impl FileSystem for FaultyFiles {
         self.0.reach(path)?;
         self.0.take_descriptor()?;
         let file = self.0.below().open(path, mode)?;
-        // Also while it is written by the cleaner.
+        // The files that the cleaner writes count as `.log` files too.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let cleaning = name.ends_with(".log.cleaned");
         if name.ends_with(".log") || cleaning {
@@ -309,7 +311,7 @@ impl File for FaultyFile {
         self.faults.change(&self.path)?;
         self.faults.write();
         if self.is_full() {
-            // As a real disk may: some of it is written.
+            // A real disk may also complete part of the write.
             self.file.write_all_at(&bytes[..bytes.len() / 2], position)?;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -356,7 +358,7 @@ impl File for FaultyFile {
     }
 }
 
-/// Tells when it is released, which is the last thing that a broker which just goes away does.
+/// Reports when the lock is released, which is the last thing that a dropped broker does.
 #[derive(Debug)]
 struct ObservedLock {
     lock: Option<Box<dyn FileLock>>,

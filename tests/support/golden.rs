@@ -1,6 +1,4 @@
-//! Data directories written by Apache Kafka, unpacked, with Kafka's own answers about them.
-
-#![allow(clippy::disallowed_methods, reason = "unpacks real files")]
+//! Unpacks data directories written by Apache Kafka, with the results that Kafka reported for them.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -29,15 +27,16 @@ fn folder(fixture: &str) -> PathBuf {
 }
 
 impl Golden {
-    /// Unpacks `archive` of a fixture.
+    /// Unpacks `archive` of a fixture and loads its expected results.
     pub fn unpack(fixture: &str, archive: &str) -> Self {
         let root = unpack(fixture, archive);
         let source = folder(fixture);
-        let expected = std::fs::read(source.join("expected.json")).expect("so are the answers");
+        let expected = std::fs::read(source.join("expected.json"))
+            .expect("expected.json is part of the project");
         Self { root, expected: serde_json::from_slice(&expected).expect("JSON") }
     }
 
-    /// The directory, for whoever keeps it longer, and Kafka's answers.
+    /// Returns the directory and the expected results.
     pub fn into_parts(self) -> (TempDir, Value) {
         (self.root, self.expected)
     }
@@ -68,7 +67,7 @@ impl Golden {
         names
     }
 
-    /// The offset that a checkpoint of the fixture's root has for a partition.
+    /// Returns a partition's offset in a checkpoint file, or 0 if it has none.
     pub fn checkpoint(&self, file: &str, partition: &str) -> i64 {
         let Ok(text) = std::fs::read_to_string(self.root.path().join(file)) else { return 0 };
         let (topic, index) = partition.rsplit_once('-').expect("topic-partition");

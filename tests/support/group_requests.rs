@@ -1,4 +1,4 @@
-//! Requests of members of groups, as far as tests say the same in them.
+//! Group requests that several tests share.
 
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A request as it comes from a client.
+/// Wraps a request with the identity of a client.
 pub fn call<R>(version: i16, request: R) -> Call<R> {
     let client = Client { id: Arc::from("client-1"), host: Arc::from("/127.0.0.1") };
     Call { version, client, request }
 }
 
-/// A first JoinGroup, whose metadata has `said` bytes.
+/// An initial JoinGroup request with metadata of the given size.
 pub fn join_request(group: &str, said: usize) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
@@ -32,7 +32,7 @@ pub fn join_request(group: &str, said: usize) -> JoinGroupRequest {
         .with_protocols(vec![protocol])
 }
 
-/// Offsets of one topic, as a consumer without a membership commits them.
+/// An OffsetCommit request for one topic, from a consumer that is not a group member.
 pub fn commit_request(
     group: &str,
     topic: &str,

@@ -1,4 +1,4 @@
-//! What groups have committed, asked of a broker without front ends.
+//! Reads committed offsets from a broker without network listeners.
 
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
 use kafka_protocol::messages::offset_fetch_request::{
@@ -9,7 +9,7 @@ use super::broker::Life;
 use super::group_requests::text;
 
 impl Life {
-    /// Offset and code of the first two partitions of a topic.
+    /// Returns the committed offset and error code of the first two partitions of a topic.
     pub async fn committed(
         &self,
         group: &str,

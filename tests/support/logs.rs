@@ -12,10 +12,10 @@ use highwater::log::{
 };
 use highwater::types::{LeaderEpoch, Marker, Offset, Timestamp, Uuid};
 
-/// When everything happens.
+/// The fixed time of the log tests.
 pub const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 
-/// The real disk, a clock that stands still.
+/// Returns an environment with the real disk and a stopped clock.
 pub fn env() -> Env {
     Env { clock: Arc::new(ManualClock::new(NOW)), ..Env::system() }
 }
@@ -44,7 +44,7 @@ pub fn open(args: &OpenLog) -> Log {
     Log::open(args.clone()).expect("the log opens")
 }
 
-/// Ends a transaction, as the coordinator does.
+/// Appends a transaction marker, as the coordinator does.
 pub fn append_marker(
     log: &mut Log,
     marker: &Marker,
@@ -94,7 +94,7 @@ pub fn read_all(view: &LogView, from: Offset) -> Vec<u8> {
     bytes
 }
 
-/// The offset behind the last whole batch of a read.
+/// Returns the offset after the last complete batch in `bytes`.
 pub fn next_offset(bytes: &[u8]) -> Offset {
     let last = highwater::log::scan::scan(bytes).last().expect("a whole batch");
     last.1.last_offset().plus(1)

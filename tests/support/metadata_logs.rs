@@ -1,4 +1,5 @@
-//! The metadata logs of the golden directories, without the data: read from each archive once, laid out as often as asked.
+//! The metadata logs of the golden directories, without the partition data. Each archive is read
+//! once and copied for each test.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -66,7 +67,8 @@ fn read(fixture: &str) -> Archived {
     Archived { files, expected: serde_json::from_slice(&expected).expect("JSON") }
 }
 
-/// Identity, log, snapshots and state; Kafka's indexes are large, mostly zeros, and of no use here.
+/// Selects the identity, log, snapshots and quorum state. Kafka's indexes are large, mostly zeros,
+/// and not needed.
 fn is_wanted(path: &Path) -> bool {
     let name = path.to_string_lossy();
     let name = name.trim_start_matches("./");

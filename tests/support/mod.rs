@@ -1,5 +1,5 @@
-//! What several integration tests share.
-#![allow(dead_code, missing_docs, reason = "each test uses a part of it")]
+//! Fixtures and helpers that the integration tests and benchmarks share.
+#![allow(dead_code, missing_docs, reason = "each binary uses a part of it")]
 
 pub mod allocator;
 pub mod batches;

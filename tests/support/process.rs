@@ -1,4 +1,4 @@
-//! The binary as a child process.
+//! Runs the `highwater` binary as a child process.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ pub(crate) struct Process {
 
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 
-/// The binary without the settings of whoever runs the tests.
+/// Returns a command for the binary that does not inherit settings from the environment.
 fn command() -> Command {
     command_of(BINARY)
 }
@@ -35,7 +35,7 @@ impl Process {
         Self::start_as(command(), directory, variables)
     }
 
-    /// The same in a process that may open so many files.
+    /// Like [`Process::start`], with a limit on open file descriptors.
     pub(crate) fn start_with_descriptors(directory: &Path, most: u32) -> Self {
         let script = format!("ulimit -n {most}; exec \"$0\" \"$@\"");
         let mut shell = command_of("sh");
@@ -43,7 +43,7 @@ impl Process {
         Self::start_as(shell, directory, &[("RUST_LOG", "error")])
     }
 
-    /// The same in a process that may have so much address space.
+    /// Like [`Process::start`], with a limit on the address space.
     pub(crate) fn start_within(
         directory: &Path,
         variables: &[(&str, &str)],
@@ -55,7 +55,7 @@ impl Process {
         Self::start_as(shell, directory, variables)
     }
 
-    /// The same in a control group, if there is one.
+    /// Like [`Process::start`], in a control group if one is given.
     pub(crate) fn start_in_group(
         directory: &Path,
         variables: &[(&str, &str)],
@@ -68,7 +68,7 @@ impl Process {
         Self::start_as(shell, directory, variables)
     }
 
-    /// As [`Process::start`], on a given address.
+    /// Like [`Process::start`], on the given address.
     pub(crate) fn start_on(directory: &Path, address: &str) -> Self {
         Self::spawn(command(), directory, &[("RUST_LOG", "error")], address)
     }
@@ -92,7 +92,7 @@ impl Process {
             .expect("the binary starts");
         let mut out = BufReader::new(child.stdout.take().expect("it is piped"));
         let mut first_line = String::new();
-        out.read_line(&mut first_line).expect("it says something");
+        out.read_line(&mut first_line).expect("the broker prints its startup line");
         child.stdout = Some(out.into_inner());
         let first_line = first_line.trim_end().to_owned();
         let address = first_line
@@ -116,7 +116,7 @@ impl Process {
 
     pub(crate) fn signal(&self, signal: i32) {
         let pid = i32::try_from(self.child.id()).expect("a process id is a small number");
-        // SAFETY: sends a signal to a child of ours that has not been waited for.
+        // SAFETY: signals a child that has not been reaped yet.
         assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
     }
 
@@ -130,12 +130,12 @@ impl Process {
         self.wait()
     }
 
-    /// How it has ended, if it has.
+    /// Returns the exit status if the process has exited.
     pub(crate) fn ended(&mut self) -> Option<std::process::ExitStatus> {
         self.child.try_wait().expect("it is our child")
     }
 
-    /// The exit code; `None` if a signal ended it.
+    /// Waits for the exit code, which is `None` if a signal killed the process.
     pub(crate) fn wait(&mut self) -> Option<i32> {
         self.child.wait().expect("it is our child").code()
     }
@@ -143,13 +143,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Fails if it has ended, which is what is wanted.
+        // This fails harmlessly if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// What a command of the binary prints; it must succeed.
+/// Runs a command that must succeed, and returns its standard output.
 pub(crate) fn commanded(arguments: &[&str], input: &str) -> String {
     let mut command = command();
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -162,12 +162,12 @@ pub(crate) fn commanded(arguments: &[&str], input: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Exit code and standard error of a start that is refused.
+/// Runs a command that is expected to fail, and returns its exit code and standard error.
 pub(crate) fn refused(arguments: &[&str]) -> (Option<i32>, String) {
     refused_with(arguments, &[])
 }
 
-/// As [`refused`], with environment variables.
+/// Like [`refused`], with environment variables.
 pub(crate) fn refused_with(
     arguments: &[&str],
     variables: &[(&str, &str)],

@@ -1,10 +1,4 @@
-//! Requests as bytes over a socket that blocks, for what no client library at hand sends.
-
-#![allow(
-    clippy::disallowed_methods,
-    dead_code,
-    reason = "opens a socket; each test uses a part of it"
-)]
+//! A minimal blocking client, for requests that the client libraries do not send.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -21,7 +15,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// No answer for `patience` is an error.
+    /// Connects with the given read timeout.
     pub fn open(address: &str, patience: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
@@ -29,24 +23,24 @@ impl Connection {
         Ok(Self { stream, correlation_id: 0 })
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         self.send(version, request)?;
         self.answer::<R>(version)
     }
 
-    /// Sends a request. Answers come in the order of the requests.
+    /// Sends a request without waiting. Responses arrive in request order.
     pub fn send<R: Request>(&mut self, version: i16, request: &R) -> io::Result<()> {
         self.correlation_id += 1;
         self.stream.write_all(&frame_of(self.correlation_id, version, request))
     }
 
-    /// Waits until an answer begins to arrive, and reads nothing of it.
+    /// Waits for the first byte of a response without consuming it.
     pub fn await_answer(&self) -> io::Result<()> {
         self.stream.peek(&mut [0]).map(drop)
     }
 
-    /// The next answer, which is that of an `R`.
+    /// Reads the next response, which must belong to a request of type `R`.
     pub fn answer<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
         let mut len = [0; 4];
         self.stream.read_exact(&mut len)?;
@@ -55,13 +49,13 @@ impl Connection {
         let mut frame = Bytes::from(frame);
         let header = R::Response::header_version(version);
         ResponseHeader::decode(&mut frame, header).expect("a header");
-        let answer = R::Response::decode(&mut frame, version).expect("an answer");
-        assert!(!frame.has_remaining(), "bytes are left");
+        let answer = R::Response::decode(&mut frame, version).expect("a valid response");
+        assert!(!frame.has_remaining(), "trailing bytes in the response");
         Ok(answer)
     }
 }
 
-/// A request as bytes, for who reads no answer to it.
+/// Encodes a request with its length prefix and header.
 pub fn frame<R: Request>(version: i16, request: &R) -> Vec<u8> {
     frame_of(0, version, request).to_vec()
 }

@@ -1,4 +1,4 @@
-//! A whole broker with sockets on directories that Apache Kafka left.
+//! Starts a complete broker, with listeners, on directories written by Apache Kafka.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use highwater::config::{BrokerSettings, Sources, load};
 use highwater::env::Env;
 use highwater::types::PartitionIndex;
 
-/// The settings that the golden nodes ran with, else what is old goes away.
+/// The settings that the golden brokers ran with. Without them the old data would expire.
 const SETTINGS: [(&str, &str); 6] = [
     ("highwater.allow.unenforced.acls", "true"),
     ("listeners", "PLAINTEXT://127.0.0.1:0"),
@@ -29,13 +29,13 @@ pub async fn serve(directory: &Path) -> Running {
     serve_with(directory, &[]).await
 }
 
-/// With more settings.
+/// Like [`serve`], with additional settings.
 pub async fn serve_with(directory: &Path, more: &[(&str, &str)]) -> Running {
     let settings = settings(directory, more);
     start(StartArgs { env: Env::system(), settings }).await.expect("it starts")
 }
 
-/// Opens every partition that has a directory; what could not be opened, and why.
+/// Opens every partition that has a directory. Returns the errors.
 pub fn open_all(running: &Running) -> Vec<String> {
     let broker = running.broker();
     let mut failed = Vec::new();

@@ -1,17 +1,22 @@
-//! A disk in memory that forgets what was not synced.
+//! An in-memory disk that loses unsynced changes in a crash.
 //!
-//! Files: what [`File::sync`] has covered is safe. Of the writes and cuts after it, a crash keeps a prefix, the last one
-//! perhaps torn; or, as page caches may, any selection of the writes, with zeros where a later one was kept and an earlier
-//! one not. Directories: what [`FileSystem::sync_dir`] has covered is safe; of the changes of names after it, a crash keeps a
-//! prefix, each directory for itself. A file without a name is gone, however often it was synced. (A rename from one
-//! directory to another is safe at once, so that a crash cannot leave two halves of it.)
+//! Files: changes before a [`File::sync`] are durable. Of the later writes and truncations, a crash
+//! keeps either a prefix, with the last write possibly torn, or any subset, as a page cache may,
+//! with zeros in the gaps.
 //!
-//! A failed sync behaves as on Linux: the pages it could not write are marked clean. Their content stays readable from the
-//! page cache, also after [`SimulatedDisk::restarted`], and a later sync succeeds without writing it. Unless it is written
-//! again, it is gone after a power cut, [`SimulatedDisk::evict`] or [`File::drop_cache`]; a file that grew reads as zeros there.
+//! Directories: changes before a [`FileSystem::sync_dir`] are durable. Of the later changes, a
+//! crash keeps a prefix, independently for each directory. A file that loses its directory entry is
+//! gone even if it was synced. A rename between directories is durable at once, so that a crash
+//! cannot leave half of it.
 //!
-//! [`SimulatedDisk::limit`] makes it small, [`SimulatedDisk::fail_after`] and [`SimulatedDisk::break_at`] make it break,
-//! [`SimulatedDisk::cut_power_at`] remembers what it was like at one moment, while everything goes on.
+//! A failed sync behaves as on Linux: the pages that it could not write are marked clean. Their
+//! content stays readable from the page cache, also after [`SimulatedDisk::restarted`], and a later
+//! sync succeeds without writing it. Unless it is written again, it is lost after a power cut,
+//! [`SimulatedDisk::evict`] or [`File::drop_cache`]; a file that grew reads as zeros there.
+//!
+//! [`SimulatedDisk::limit`] sets the capacity. [`SimulatedDisk::fail_after`] and
+//! [`SimulatedDisk::break_at`] inject errors. [`SimulatedDisk::cut_power_at`] snapshots the state
+//! at one operation while the broker keeps running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -34,9 +39,9 @@ struct State {
     inodes: Vec<Inode>,
     /// The first one is the root.
     directories: Vec<Directory>,
-    /// Most bytes in all files.
+    /// Capacity for all files together.
     limit_bytes: usize,
-    /// Writes and syncs until the disk breaks.
+    /// Writes and syncs left until all of them fail.
     operations_left: Option<usize>,
     fault: Option<Fault>,
     /// How often each kind of [`Touch`] occurred.
@@ -47,16 +52,17 @@ struct State {
     denied: Option<PathBuf>,
     /// Lock files can be removed, but are not listed and take no space.
     lock_files: BTreeSet<PathBuf>,
-    /// As it was when the power was cut.
+    /// The snapshot taken at the power cut.
     then: Option<Box<State>>,
 }
 
-/// What can fail.
+/// A kind of operation that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Touch {
-    /// Whatever changes the disk or makes a change safe: writes, cuts, syncs, new names, renames, removals.
+    /// A modification or a sync: write, truncate, create, rename, remove, fsync.
     Change,
-    /// A descriptor is needed: to open or lock a file, and to list, sync or recursively remove a directory.
+    /// A descriptor is needed: to open or lock a file, and to list, sync or recursively remove a
+    /// directory.
     Open,
     /// A file is read.
     Read,
@@ -64,27 +70,27 @@ pub enum Touch {
     Sync,
 }
 
-/// When the disk breaks, and how.
+/// An error to inject.
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
     pub what: Touch,
-    /// After so many of the kind.
+    /// Number of operations of that kind that succeed first.
     pub after: usize,
-    /// Every one from then on fails, not that one alone.
+    /// Whether all later operations of that kind fail too.
     pub lasting: bool,
-    /// The system's code.
     pub errno: i32,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Inode {
-    /// On the device.
+    /// The content on the device.
     safe: Vec<u8>,
-    /// What reads return. Differs from `safe` plus `pending` where a failed sync left clean but unwritten pages.
+    /// What reads return. Differs from `safe` plus `pending` where a failed sync left clean but
+    /// unwritten pages.
     now: Vec<u8>,
     /// Dirty: the next successful sync applies these to `safe`.
     pending: Vec<Change>,
-    /// Only what [`File::set_modified`] says; files do not grow older by themselves here.
+    /// Changed only by [`File::set_modified`]; writes do not update it.
     modified: i64,
 }
 
@@ -157,7 +163,7 @@ impl Directory {
 }
 
 impl SimulatedDisk {
-    /// With an empty directory `/data`, whose name is safe.
+    /// Creates a disk with a durable, empty directory `/data`.
     pub fn new() -> Self {
         let mut root = Directory::default();
         root.change(NameChange::Put("data".to_owned(), Entry::Directory(1)));
@@ -181,7 +187,7 @@ impl SimulatedDisk {
         })))
     }
 
-    /// A machine with this disk, where everything happens at one moment.
+    /// Returns an environment with this disk, a stopped clock and seeded randomness.
     pub fn env(&self, seed: u64) -> Env {
         Env {
             clock: Arc::new(ManualClock::new(NOW)),
@@ -190,12 +196,12 @@ impl SimulatedDisk {
         }
     }
 
-    /// The disk is full at so many bytes in all files together.
+    /// Sets the capacity for all files together.
     pub fn limit(&self, bytes: usize) {
         self.state().limit_bytes = bytes;
     }
 
-    /// Bytes in all files that have a name.
+    /// Returns the size of all files that have a directory entry.
     pub fn used_bytes(&self) -> usize {
         self.state().used_bytes()
     }
@@ -205,20 +211,20 @@ impl SimulatedDisk {
         self.state().operations_left = Some(count);
     }
 
-    /// From now on it breaks like that; `None`: it works.
+    /// Sets or clears the injected fault, and resets the operation counts.
     pub fn break_at(&self, fault: Option<Fault>) {
         let mut state = self.state();
         state.counts = [0; 4];
         state.fault = fault;
     }
 
-    /// How often it was touched since [`SimulatedDisk::break_at`].
+    /// Returns the number of operations of this kind since [`SimulatedDisk::break_at`].
     pub fn count(&self, what: Touch) -> usize {
         self.state().counts[what as usize]
     }
 
-    /// After so many changes from now on the power goes: what happens after that is not on the disk that
-    /// [`SimulatedDisk::when_power_went`] gives.
+    /// Schedules a power cut after this many more changes. Later changes are not on the disk that
+    /// [`SimulatedDisk::when_power_went`] returns.
     pub fn cut_power_at(&self, changes: usize) {
         let mut state = self.state();
         state.counts = [0; 4];
@@ -230,13 +236,14 @@ impl SimulatedDisk {
         Some(self.state().then.as_ref()?.crashed(seed))
     }
 
-    /// What the next process finds if this one was killed at the moment of [`SimulatedDisk::cut_power_at`] and the machine
-    /// stayed up; `None` before that moment.
+    /// What the next process finds if this one was killed at the moment of
+    /// [`SimulatedDisk::cut_power_at`] and the machine stayed up; `None` before that moment.
     pub fn when_killed(&self) -> Option<Self> {
         Some(self.state().then.as_ref()?.restarted())
     }
 
-    /// What the next process finds if this one is killed now: the same device and page cache, without injected faults.
+    /// What the next process finds if this one is killed now: the same device and page cache,
+    /// without injected faults.
     pub fn restarted(&self) -> Self {
         self.state().restarted()
     }
@@ -259,7 +266,8 @@ impl SimulatedDisk {
         state.directories.iter_mut().for_each(Directory::make_safe);
     }
 
-    /// Flips one bit of an existing file, on the device and in the page cache. Dirty pages are written back first.
+    /// Flips one bit of an existing file, on the device and in the page cache. Dirty pages are
+    /// written back first.
     pub fn flip_bit(&self, path: &Path, position: usize, bit: u8) {
         let mut state = self.state();
         let inode = state.inode_of(path);
@@ -269,12 +277,12 @@ impl SimulatedDisk {
         inode.now[position] ^= 1 << bit;
     }
 
-    /// Another disk that holds the same.
+    /// Returns an independent copy of the disk.
     pub fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.state().clone())))
     }
 
-    /// All files, by their paths.
+    /// Returns the paths of all files, sorted.
     pub fn all_files(&self) -> Vec<PathBuf> {
         let state = self.state();
         let mut found = Vec::new();
@@ -291,7 +299,7 @@ impl SimulatedDisk {
         found
     }
 
-    /// Whoever opens this hears that it may not.
+    /// Makes opening `path` fail with a permission error.
     pub fn deny(&self, path: &Path) {
         self.state().denied = Some(path.to_owned());
     }
@@ -362,7 +370,7 @@ impl State {
     fn crashed(&self, seed: u64) -> SimulatedDisk {
         let random = SeededRandom::new(seed);
         let inodes = self.inodes.iter().map(|inode| inode.crashed(&random)).collect();
-        // One whose name is lost is lost with all it holds: nobody finds it.
+        // A directory that loses its entry becomes unreachable with all its content.
         let directories = self.directories.iter().map(|names| names.crashed(&random)).collect();
         SimulatedDisk::with(inodes, directories)
     }
@@ -427,7 +435,7 @@ impl State {
         }
     }
 
-    /// Comes before whatever may fail.
+    /// Counts an operation and applies the scheduled power cut or fault.
     fn touch(&mut self, what: Touch) -> io::Result<()> {
         let count = self.counts[what as usize];
         if what == Touch::Change && self.power_cut_at == Some(count) && self.then.is_none() {
@@ -580,8 +588,8 @@ impl Inode {
         self.pending.drain(..).for_each(|change| change.apply(&mut self.safe));
     }
 
-    /// The first half of the dirty writes is unaffected; the others become clean without being written. The length is
-    /// metadata, which a later sync still makes durable.
+    /// The first half of the dirty writes is unaffected; the others become clean without being
+    /// written. The length is metadata, which a later sync still makes durable.
     fn fail_write_back(&mut self) {
         let unaffected = self.pending.len() / 2;
         let mut len = self.safe.len();
@@ -616,7 +624,7 @@ impl File for SimulatedFile {
         let free = state.free_bytes();
         let inode = &mut state.inodes[self.inode];
         let room = (inode.now.len() + free).saturating_sub(at);
-        // What fits, or half of it, is written before the error shows.
+        // A failing write is partial: half of it after an I/O error, and what fits on a full disk.
         let written = if broken.is_err() { bytes.len() / 2 } else { bytes.len().min(room) };
         if written > 0 || bytes.is_empty() {
             inode.change(Change::Write { at, bytes: bytes[..written].to_vec() });

@@ -19,10 +19,10 @@ use super::process::Process;
 use super::raw::Connection;
 
 pub const PARTITIONS: i32 = 32;
-/// Sealed segments of each partition, and the offsets of each.
+/// Sealed segments per partition, and offsets per segment.
 pub const SEGMENTS: i64 = 32;
 const OFFSETS_EACH: i64 = 1_000_000;
-/// One more than the offset of the one record in the active segment.
+/// The log end offset. The active segment holds one record.
 const END: i64 = SEGMENTS * OFFSETS_EACH + 1;
 /// Length of a sealed segment: 1 TiB in all.
 pub const HUGE_SEGMENT_BYTES: u64 = (1 << 40) / (PARTITIONS as u64 * SEGMENTS as u64);
@@ -43,7 +43,8 @@ pub fn tiny() -> TempDir {
     directory(None)
 }
 
-/// A directory that was stopped cleanly with one record in each partition, then given sealed segments in front of them.
+/// Writes one record to each partition, shuts down cleanly, then inserts sealed segments before
+/// those records.
 fn directory(segment_len: Option<u64>) -> TempDir {
     let directory = TempDir::new().unwrap();
     let mut broker = Process::start(directory.path(), &[("RUST_LOG", "error")]);
@@ -52,7 +53,7 @@ fn directory(segment_len: Option<u64>) -> TempDir {
     write_one_each(&mut connection);
     drop(connection);
     broker.signal(libc::SIGTERM);
-    assert_eq!(broker.wait(), Some(0), "a clean stop");
+    assert_eq!(broker.wait(), Some(0), "a clean shutdown");
     for partition in 0..PARTITIONS {
         let path = directory.path().join(format!("sparse-{partition}"));
         move_up(&path);
@@ -106,7 +107,8 @@ fn named(base: i64, extension: &str) -> String {
     format!("{base:020}.{extension}")
 }
 
-/// The first segment becomes the last one. The base offset of a batch lies outside its checksum.
+/// Renumbers the only segment to be the last one. The checksum does not cover a batch's base
+/// offset.
 fn move_up(path: &Path) {
     let mut log = fs::read(path.join(named(0, "log"))).unwrap();
     log[..8].copy_from_slice(&(END - 1).to_be_bytes());
@@ -118,7 +120,7 @@ fn move_up(path: &Path) {
     fs::rename(path.join(named(1, "snapshot")), path.join(named(END, "snapshot"))).unwrap();
 }
 
-/// A segment with one batch at its start, found in both of its indexes, and a hole up to its length.
+/// Adds a segment with one indexed batch, followed by a hole up to `len`.
 fn add_segment(path: &Path, base: i64, len: Option<u64>) {
     let active = fs::read(path.join(named(END - 1, "log"))).unwrap();
     let mut batch = active.clone();
@@ -134,7 +136,6 @@ fn add_segment(path: &Path, base: i64, len: Option<u64>) {
     fs::write(path.join(named(base, "timeindex")), time_entry).unwrap();
 }
 
-/// What a start cost.
 #[derive(Clone, Copy, Debug)]
 pub struct StartupCost {
     pub first_response: Duration,
@@ -144,22 +145,22 @@ pub struct StartupCost {
     pub read_bytes: u64,
 }
 
-/// Starts the broker and asks it for everything; it is left running.
+/// Starts the broker, queries the offsets of every partition, and leaves it running.
 pub fn start(directory: &Path) -> (Process, StartupCost) {
     let began = Instant::now();
     let broker = Process::start(directory, &[("RUST_LOG", "error")]);
     let mut connection = Connection::open(&broker.address().to_string(), PATIENCE).unwrap();
     connection.call(0, &ApiVersionsRequest::default()).unwrap();
     let first_response = began.elapsed();
-    assert_eq!(offsets(&mut connection, -2), vec![0; PARTITIONS as usize], "the beginnings");
-    assert_eq!(offsets(&mut connection, -1), vec![END; PARTITIONS as usize], "the ends");
+    assert_eq!(offsets(&mut connection, -2), vec![0; PARTITIONS as usize], "log start offsets");
+    assert_eq!(offsets(&mut connection, -1), vec![END; PARTITIONS as usize], "log end offsets");
     let all_partitions = began.elapsed();
     let resident_bytes = proc_counter(&broker, "status", "VmHWM:") << 10;
     let read_bytes = proc_counter(&broker, "io", "rchar:");
     (broker, StartupCost { first_response, all_partitions, resident_bytes, read_bytes })
 }
 
-/// An offset of each partition: −2 asks for the first, −1 for the end.
+/// Lists an offset of each partition: timestamp -2 selects the earliest, -1 the latest.
 fn offsets(connection: &mut Connection, timestamp: i64) -> Vec<i64> {
     let partition = |index| {
         ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp)
@@ -181,7 +182,8 @@ fn proc_counter(broker: &Process, file: &str, key: &str) -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// The least of each figure over a few starts of both directories in turns, each ended as `end` does.
+/// Starts a broker on both directories alternately, three times, and returns the minimum of each
+/// figure.
 pub fn startup_costs(huge: &Path, tiny: &Path, ending: Ending) -> [StartupCost; 2] {
     let mut least: [Option<StartupCost>; 2] = [None, None];
     for _ in 0..3 {

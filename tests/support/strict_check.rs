@@ -1,4 +1,5 @@
-//! A strict look at a partition's directory: what Kafka's dump tool checks, and what its loader takes for granted.
+//! Verifies a partition's directory: what Kafka's dump tool checks, and what its log loader
+//! assumes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,22 +12,23 @@ use highwater::log::format::{
 use highwater::log::scan::{ScanEnd, scan};
 use highwater::types::{LeaderEpoch, Offset, Timestamp};
 
-/// Whether the log was closed, so that its last segment must be complete too.
+/// Whether the log was closed, in which case its last segment must be complete too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Closed {
     Yes,
     No,
-    /// Ended by -9, perhaps in the middle of a write.
+    /// Killed with SIGKILL, possibly in the middle of a write.
     Killed,
 }
 
-/// One batch as the checks need it.
+/// The fields of a batch that the indexes are checked against.
 struct Batch {
     last_offset: Offset,
     max_timestamp: Timestamp,
 }
 
-/// Panics, naming file and reason, unless everything in the directory is as Kafka would have written it.
+/// Panics, naming file and reason, unless everything in the directory is as Kafka would have
+/// written it.
 pub fn check(files: &dyn FileSystem, directory: &Path, closed: Closed, log_start: Offset) {
     let mut contents: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     for entry in files.list(directory).expect("readable") {
@@ -45,7 +47,7 @@ pub fn check(files: &dyn FileSystem, directory: &Path, closed: Closed, log_start
         end = check_segment(&contents, *base, complete, torn, &mut epochs);
         assert!(
             next.is_none_or(|next| next >= end),
-            "segment {base} ends at {end}, behind {next:?}"
+            "segment {base} ends at {end}, past the next base offset {next:?}"
         );
     }
     check_beside(&contents, &bases, end, &epochs, closed, log_start);
@@ -57,7 +59,7 @@ fn base(name: &str, suffix: &str) -> Option<Offset> {
     Some(Offset::new(digits.parse().expect("a number")))
 }
 
-/// The end of the segment.
+/// Verifies one segment and returns its end offset.
 fn check_segment(
     contents: &BTreeMap<String, Vec<u8>>,
     base: Offset,
@@ -81,7 +83,7 @@ fn check_segment(
         batches.insert(position, Batch { last_offset, max_timestamp });
     }
     let whole = batches_in_log.ending() == Some(ScanEnd::Exhausted);
-    assert!(whole || may_be_torn, "{base} ends in half a batch");
+    assert!(whole || may_be_torn, "{base} ends with a partial batch");
     let index = contents.get(&name("index"));
     let time_index = contents.get(&name("timeindex"));
     assert!(!complete || batches.is_empty() || (index.is_some() && time_index.is_some()), "{base}");
@@ -151,8 +153,11 @@ fn check_beside(
     }
     let known = contents.get("leader-epoch-checkpoint");
     let known = known.map_or(Vec::new(), |bytes| leader_epochs::decode(bytes).expect("epochs"));
-    assert!(known.iter().all(|entry| entry.start <= end), "an epoch begins behind the end");
-    // Epochs that wrote nothing above the log start may be forgotten.
+    assert!(
+        known.iter().all(|entry| entry.start <= end),
+        "a leader epoch starts past the log end offset"
+    );
+    // Epochs without records at or above the log start offset may have been removed.
     for (epoch, _) in epochs.iter().filter(|(_, last)| **last >= log_start) {
         assert!(
             known.iter().any(|entry| entry.epoch == *epoch),

@@ -1,4 +1,4 @@
-//! Transactional producers, as clients keep them, and the coordinator that they ask.
+//! A transactional producer that calls the broker and its coordinator directly.
 
 use bytes::Bytes;
 use highwater::broker::{
@@ -19,7 +19,7 @@ use highwater::types::{
 use super::batches::{Sender, batch};
 use super::broker::{LONG, Life, now, only};
 
-/// What a client with a transactional id knows of itself. It outlives brokers.
+/// The client-side state of a transactional producer. It survives broker restarts.
 pub struct Producer {
     pub id: TransactionalId,
     pub me: ProducerIdAndEpoch,
@@ -28,17 +28,17 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// One that its broker knows already.
+    /// A producer that the broker has already initialized.
     pub fn known(id: &str, me: ProducerIdAndEpoch, version: TransactionVersion) -> Self {
         Self { id: TransactionalId::new(id), me, version, sequence: 0 }
     }
 
-    /// The same, which has written so many records to one partition.
+    /// Sets the next sequence number.
     pub fn with_sequence(self, sequence: i32) -> Self {
         Self { sequence, ..self }
     }
 
-    /// Begins, and ends whatever its name had open: that is over when this returns.
+    /// Initializes the producer. Any open transaction of this id has ended when this returns.
     pub async fn begin(life: &Life, id: &str, version: TransactionVersion) -> Self {
         life.broker.ensure_producer_ids().finish().await.unwrap();
         let id = TransactionalId::new(id);
@@ -90,7 +90,7 @@ impl Producer {
         sent
     }
 
-    /// Sends one record of this time to `t-0`.
+    /// Sends one record with this timestamp to `t-0`.
     pub async fn send_at(&mut self, life: &Life, timestamp: i64) {
         let sender = Sender {
             id: self.me.id.get(),
@@ -136,7 +136,7 @@ impl Producer {
     }
 }
 
-/// What the coordinator tells of a transactional id.
+/// Returns the coordinator's description of a transactional id.
 pub async fn describe(life: &Life, id: &str) -> TransactionDescription {
     let id = TransactionalId::new(id);
     let reply = ask(life, &id, TransactionCommand::Describe(id.clone())).await;

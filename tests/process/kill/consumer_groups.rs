@@ -1,8 +1,9 @@
-//! Consumer programs and the broker, killed with -9 in turns while a producer goes on: every record is delivered, and no
-//! acknowledged commit goes back.
+//! Kills consumers and the broker alternately with SIGKILL while a producer runs. Every record must
+//! be delivered, and no acknowledged commit may be lost.
 //!
-//! The consumers are processes of their own (this test program, told so by its environment): a crash is a real one, nobody
-//! leaves the group. Each prints a line for every record it has processed and for every commit that was acknowledged.
+//! Each consumer is a child process that reruns the test with an environment variable set, so a
+//! crash is real and sends no LeaveGroup. It prints a line for every processed record and every
+//! acknowledged commit.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -59,7 +60,7 @@ fn consume_until_killed(address: &str, protocol: &str) -> ! {
     consumer.subscribe(&[TOPIC]).expect("a subscription");
     let mut since_commit = 0;
     loop {
-        // Errors are the point: connections break, the coordinator is away. The client goes on by itself.
+        // Errors are expected while the broker is down, and the client retries by itself.
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
             println!("processed {} {}", message.partition(), message.offset());
             since_commit += 1;
@@ -131,7 +132,7 @@ fn run(protocol: &'static str) {
     println!("{protocol}: {} records over {rounds} kills", sent.values().sum::<i64>());
 }
 
-/// A consumer program; dropped, it is killed.
+/// A consumer process; killed when dropped.
 struct Program(Child);
 
 impl Program {
@@ -156,7 +157,7 @@ impl Drop for Program {
     }
 }
 
-/// What the consumers have told.
+/// The progress that the consumers have reported.
 #[derive(Default)]
 struct Seen {
     state: Mutex<State>,
@@ -195,7 +196,7 @@ impl Seen {
         self.state.lock().expect("no panic").committed.clone()
     }
 
-    /// Waits until `more` records have been processed that were not before.
+    /// Waits until `more` new records have been processed.
     fn wait_for_more(&self, more: u64) {
         let goal = self.state.lock().expect("no panic").distinct + more;
         self.wait_until("no new record", |state| state.distinct >= goal);
@@ -239,7 +240,7 @@ impl State {
     }
 }
 
-/// The producing thread: a few thousand records a second, for as long as it takes.
+/// The producer thread, which sends a few thousand records a second until it is stopped.
 struct Load {
     stop: Arc<Mutex<bool>>,
     thread: std::thread::JoinHandle<BTreeMap<i32, i64>>,
@@ -265,7 +266,7 @@ impl Load {
     }
 }
 
-/// Sends records in bursts, each flushed before the next: what is acknowledged paces it.
+/// Sends records in bursts and flushes each one, so that acknowledgements limit the rate.
 fn produce(
     producer: &ThreadedProducer<DefaultProducerContext>,
     stop: &Mutex<bool>,
@@ -282,7 +283,7 @@ fn produce(
     sent
 }
 
-/// The group's offsets are at or behind what had been acknowledged before they were asked for.
+/// Asserts that the group's offsets are at least the acknowledged ones.
 fn assert_commits_cover(address: &str, acknowledged: &BTreeMap<i32, i64>) {
     let consumer = group_client(address, GROUP);
     let mut asked = TopicPartitionList::new();
@@ -296,7 +297,7 @@ fn assert_commits_cover(address: &str, acknowledged: &BTreeMap<i32, i64>) {
         };
         assert!(
             offset >= least,
-            "partition {}: {least} was acknowledged, {offset} is there",
+            "partition {}: {least} was acknowledged, but the committed offset is {offset}",
             partition.partition()
         );
     }

@@ -1,4 +1,5 @@
-//! What was deleted of groups stays deleted when the broker is killed with -9 right after it said so.
+//! Deleted groups and offsets stay deleted if the broker is killed right after acknowledging the
+//! deletion.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -13,16 +14,16 @@ use crate::support::data_directories::DataDirectories;
 
 const TOPICS: [&str; 2] = ["orders", "returns"];
 
-/// A broker that is killed and comes back with its directory.
+/// A broker that can be killed and restarted on the same directory.
 struct Machine {
     address: String,
-    /// Goes before the directories, which are then looked at.
+    /// Dropped before the directories, which are then verified.
     broker: BrokerProcess,
     data: DataDirectories,
 }
 
 impl Machine {
-    /// With two topics, and groups that have an offset in each.
+    /// Starts a broker with two topics, and groups that have committed an offset in each.
     fn with_groups(groups: &[&str]) -> Self {
         let data = DataDirectories::one();
         let address = free_address();
@@ -35,11 +36,11 @@ impl Machine {
     fn kill_and_restart(&mut self) {
         self.broker.kill();
         self.broker = start(self.data.path(), &self.address);
-        // Commands do not wait for a broker; this client does.
+        // The CLI does not wait for a starting broker, but this client does.
         group_client(&self.address, "nobody").fetch_metadata(None, PATIENCE).expect("it is back");
     }
 
-    /// The product's own command.
+    /// Runs a CLI command against the broker.
     fn highwater(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_highwater"));
         command.args(arguments).env("HIGHWATER_BROKER", &self.address);
@@ -59,7 +60,7 @@ impl Machine {
         names.map(str::to_owned).collect()
     }
 
-    /// What a group has committed in each topic.
+    /// Returns a group's committed offset in each topic.
     fn committed(&self, group: &str) -> [Option<i64>; 2] {
         let client = group_client(&self.address, group);
         TOPICS.map(|topic| committed_offset(&client, topic))
@@ -82,14 +83,17 @@ fn commit(address: &str, group: &str, offset: i64) {
 fn a_deleted_group_does_not_come_back() {
     let mut machine = Machine::with_groups(&["a", "b", "c", "d", "e"]);
     machine.succeeds(&["group", "delete", "a", "b", "c"]);
-    assert!(!machine.highwater(&["group", "delete", "b"]).status.success(), "it is gone");
+    assert!(
+        !machine.highwater(&["group", "delete", "b"]).status.success(),
+        "the group no longer exists"
+    );
     for _ in 0..2 {
         assert_eq!(machine.groups(), ["d", "e"]);
         assert_eq!(machine.committed("a"), [None, None]);
         assert_eq!(machine.committed("d"), [Some(5), Some(5)]);
         machine.kill_and_restart();
     }
-    // The name is free: what it commits now is its own.
+    // The group id can be reused, and the new group has only its own offsets.
     commit(&machine.address, "a", 1);
     machine.kill_and_restart();
     assert_eq!(machine.committed("a"), [Some(1), Some(1)]);
@@ -113,7 +117,7 @@ fn a_topic_that_is_made_anew_does_not_get_the_offsets_of_the_old_one() {
     machine.kill_and_restart();
     create_topic(&machine.address, "returns", 1);
     for _ in 0..2 {
-        assert_eq!(machine.committed("g"), [Some(5), None], "the other topic's stay");
+        assert_eq!(machine.committed("g"), [Some(5), None], "the other topic keeps its offset");
         machine.kill_and_restart();
     }
 }

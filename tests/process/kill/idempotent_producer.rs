@@ -1,8 +1,9 @@
-//! A real process, killed with -9 again and again under an idempotent rdkafka producer with acks=all.
+//! Kills the broker repeatedly with SIGKILL under an idempotent librdkafka producer with acks=all.
 //!
-//! One producer lives through all rounds. Its records carry their number within the partition, so in the end the log must
-//! be exactly 0, 1, 2, … at the offsets 0, 1, 2, …: what was acknowledged is there, in order, once. A process is killed
-//! when a random number of acknowledgements has come in its round, with more requests on their way.
+//! One producer runs through all rounds. Each record holds its number within its partition, so the
+//! final log must hold 0, 1, 2, … at offsets 0, 1, 2, …: every acknowledged record, in order,
+//! exactly once. Each kill comes after a random number of acknowledgements, with more requests in
+//! flight.
 
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -20,11 +21,12 @@ use crate::support::data_directories::DataDirectories;
 use crate::support::tier::short_or_long;
 
 const PARTITIONS: usize = 4;
-/// Most records on their way at once.
+/// Maximum number of records in flight.
 const OUTSTANDING_MAX: u64 = 2000;
 const RECORD_BYTES: usize = 100;
 const TOPIC: &str = "killed";
-/// Recovery points follow closely, and most recoveries begin in the midst of a segment.
+/// Frequent checkpoints and small segments, so that most recoveries start in the middle of a
+/// segment.
 const SETTINGS: [&str; 2] =
     ["log.flush.offset.checkpoint.interval.ms=10", "log.segment.bytes=1048576"];
 
@@ -55,7 +57,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
     println!("{} records over {rounds} kills", sent.iter().sum::<u64>());
 }
 
-/// What the producer has been told so far.
+/// The delivery reports so far.
 #[derive(Default)]
 struct Seen {
     state: Mutex<State>,
@@ -101,7 +103,7 @@ struct Reports(Arc<Seen>);
 
 impl ClientContext for Reports {
     fn error(&self, error: KafkaError, reason: &str) {
-        // Broken connections are the point of the test; a fatal error is the end of idempotence.
+        // Disconnections are expected. A fatal error means that idempotence was violated.
         if reason.to_lowercase().contains("fatal") {
             let mut state = self.0.state.lock().expect("no panic");
             state.failures.push(format!("{error}: {reason}"));
@@ -133,7 +135,7 @@ impl ProducerContext for Reports {
     }
 }
 
-/// The producing thread.
+/// The producer thread.
 struct Load {
     thread: std::thread::JoinHandle<Vec<u64>>,
     seen: Arc<Seen>,
@@ -155,7 +157,8 @@ impl Load {
         Self { thread, seen }
     }
 
-    /// Stops sending and waits for the acknowledgement of everything; how many records each partition got.
+    /// Stops sending and waits for all acknowledgements. Returns the number of records per
+    /// partition.
     fn finish(self) -> Vec<u64> {
         self.seen.state.lock().expect("no panic").stopping = true;
         self.seen.changed.notify_all();
@@ -175,7 +178,7 @@ fn produce(producer: &ThreadedProducer<Reports>, seen: &Seen) -> Vec<u64> {
     sent
 }
 
-/// Waits for room; false when it is time to stop.
+/// Waits until another record may be in flight. Returns false when it is time to stop.
 fn may_send(seen: &Seen) -> bool {
     let mut state = seen.state.lock().expect("no panic");
     while !state.stopping && state.sent - state.total() >= OUTSTANDING_MAX {
@@ -192,7 +195,7 @@ fn consumer(address: &str) -> BaseConsumer {
     config.create().expect("a consumer")
 }
 
-/// The end of every partition is behind what had been acknowledged before it was asked.
+/// Asserts that every partition's high watermark covers the records acknowledged so far.
 fn assert_ends_cover(address: &str, seen: &Seen) {
     let acknowledged = seen.state.lock().expect("no panic").acknowledged.clone();
     let consumer = consumer(address);

@@ -1,11 +1,14 @@
-//! The broker, killed with -9 in every state of a transaction: begun, with records, on its way to a commit or an abort,
-//! between markers; with its producer still there, or gone too. After each restart the transaction ends as in Apache Kafka, in
-//! both versions of transactions.
+//! Kills the broker with SIGKILL in every state of a transaction: just begun, with records, during
+//! a commit or an abort, and between markers, with the producer surviving or not. After each
+//! restart the transaction must end as in Apache Kafka, in both transaction versions.
 //!
-//! A transaction writes to every partition of a topic and commits an offset of a group. After each round a reader of committed
-//! records must see exactly the committed transactions, whole and in order, and the group must have the offset of the last one.
-//! A bystander keeps a transaction of its own open over several restarts. Whether a kill at an end comes before the decision, after it or between two markers
-//! is a matter of the moment, which is random within the time that an end takes; rounds are many enough to meet them all.
+//! A transaction writes to every partition of a topic and commits a group's offset. After each
+//! round, a `read_committed` consumer must see exactly the committed transactions, complete and in
+//! order, and the group must have the offset of the last one. A second producer keeps a transaction
+//! open across several restarts.
+//!
+//! A kill during EndTxn comes at a random time, so it may fall before the decision, after it, or
+//! between two markers. The long form has enough rounds to reach all three.
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +31,8 @@ const RECORDS: i32 = 36;
 const BYSTANDER: &str = "bystander";
 /// Rounds over which a transaction of the bystander stays open.
 const BYSTANDER_ROUNDS: usize = 5;
-/// Most time from the call that ends a transaction to the kill: an end takes a few milliseconds.
+/// Maximum delay between the call that ends a transaction and the kill. EndTxn takes a few
+/// milliseconds.
 const END_MICROS_MAX: u64 = 6_000;
 
 /// When the broker is killed.
@@ -36,15 +40,15 @@ const END_MICROS_MAX: u64 = 6_000;
 enum Moment {
     /// Before the first record.
     Begun,
-    /// Between two records, with some on their way.
+    /// Between two records, with some in flight.
     Adding,
     /// While it is being committed.
     Commit,
     /// While it is being aborted.
     Abort,
-    /// With records, and the producer is gone for good; another one takes its id.
+    /// With records written. The producer never returns, and a new one takes over its id.
     Left,
-    /// While it is being committed by a producer that is gone for good before it hears of the end.
+    /// During the commit. The producer does not wait for the response and never returns.
     LeftAtCommit,
 }
 
@@ -86,7 +90,7 @@ struct Run<'a, P> {
     producer: P,
     bystander: Bystander<P>,
     expected: Log,
-    /// What the group has committed.
+    /// The group's committed offset.
     offset: Option<i64>,
 }
 
@@ -135,7 +139,7 @@ impl<'a, P: Producer> Run<'a, P> {
                 self.send_all(round);
                 self.restart();
                 let mut old = self.replace_producer();
-                assert!(old.end(End::Commit).is_err(), "it is not its transaction any more");
+                assert!(old.end(End::Commit).is_err(), "the old producer is fenced");
             }
             Moment::LeftAtCommit => {
                 self.send_all(round);
@@ -154,14 +158,15 @@ impl<'a, P: Producer> Run<'a, P> {
         self.broker = BrokerProcess::start(self.data, &self.address, &[]);
     }
 
-    /// Kills the broker at a random moment of `end`, which goes on with the next one.
+    /// Kills the broker at a random time during `end`, which then continues against the restarted
+    /// broker.
     fn kill_during<T: Send>(&mut self, end: impl FnOnce(&mut P) -> T + Send) -> T {
         let after = Duration::from_micros(self.random.next_u64() % END_MICROS_MAX);
         let (data, address) = (self.data, &self.address);
         let (producer, broker) = (&mut self.producer, &mut self.broker);
         std::thread::scope(|scope| {
             let ending = scope.spawn(move || end(producer));
-            // No wait for anything: it chooses the moment.
+            // This sleep selects the time of the kill; it does not wait for an event.
             std::thread::sleep(after);
             broker.kill();
             *broker = BrokerProcess::start(data, address, &[]);
@@ -176,7 +181,7 @@ impl<'a, P: Producer> Run<'a, P> {
         }
     }
 
-    /// All records and the offset, acknowledged.
+    /// Sends all records and the offset, and waits for their acknowledgement.
     fn send_all(&mut self, round: usize) {
         self.send(round, 0..RECORDS);
         self.producer.flush();
@@ -197,7 +202,8 @@ impl<'a, P: Producer> Run<'a, P> {
         self.offset = Some(round as i64 + 1);
     }
 
-    /// The new one has the transaction of the old one, which it gives back, ended before it begins.
+    /// Fences the producer with a new one, which ends its open transaction. Returns the old
+    /// producer.
     fn replace_producer(&mut self) -> P {
         let new = P::take_over(&self.address, "killed");
         std::mem::replace(&mut self.producer, new)
@@ -224,7 +230,7 @@ impl<'a, P: Producer> Run<'a, P> {
     }
 }
 
-/// A transaction that nobody touches while the broker is killed again and again.
+/// A transaction that stays open and untouched across several kills.
 struct Bystander<P> {
     producer: P,
     round: usize,
@@ -239,7 +245,7 @@ impl<P: Producer> Bystander<P> {
         Self { producer, round }
     }
 
-    /// What it has written.
+    /// Commits, and returns the value that the transaction wrote.
     fn commit(&mut self) -> String {
         self.producer.end(End::Commit).expect("the commit after several restarts");
         value_since(self.round)

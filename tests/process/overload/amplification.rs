@@ -1,5 +1,5 @@
-//! Crowds that each do one thing which costs the broker far more memory than it costs them. A mixed load shows such a thing only now
-//! and then.
+//! Many clients that all send a request which costs the broker far more memory than it costs them.
+//! A mixed load hits these cases only occasionally.
 
 use bytes::Bytes;
 use highwater::config::Codec;
@@ -42,7 +42,7 @@ fn small_batches_of_huge_records_do_not_kill_it() {
     });
 }
 
-/// Whatever is kept for one of them, in the broker or of the page cache in its socket, is of no use to another.
+/// No two readers can share the memory held for them, in the broker or in socket buffers.
 #[test]
 fn readers_that_stop_each_in_another_old_batch_do_not_kill_it() {
     let produce = produce_request(TOPIC, 0, Bytes::from(vec![7; 600_000]));
@@ -59,7 +59,8 @@ fn readers_that_stop_each_in_another_old_batch_do_not_kill_it() {
     });
 }
 
-/// The broker keeps to its limit under so many connections, and serves another one while they are still there.
+/// Asserts that the broker stays within its limit while `act` runs on the connections, and serves a
+/// new client while they are still open.
 fn survives(connections: usize, act: impl FnOnce(&mut [Connection])) {
     let _machine = MACHINE.lock();
     let directory = tempfile::tempdir().unwrap();
@@ -76,7 +77,7 @@ fn survives(connections: usize, act: impl FnOnce(&mut [Connection])) {
     limit.assert_kept(broker.id());
 }
 
-/// The error code that each is answered with.
+/// Sends the request on all connections at once, and returns the error codes.
 fn produce_together(crowd: &mut [Connection], request: &ProduceRequest) -> Vec<i16> {
     crowd.iter_mut().for_each(|connection| connection.send(9, request).unwrap());
     let answers = crowd.iter_mut().map(|connection| connection.answer::<ProduceRequest>(9));

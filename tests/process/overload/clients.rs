@@ -1,4 +1,4 @@
-//! Two hundred clients that overload a broker, most of them rude.
+//! Two hundred clients that overload a broker, many of them misbehaving.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,7 +26,7 @@ use crate::support::requests::{fetch_request, produce_request};
 
 const IDEMPOTENT: usize = 60;
 const TRANSACTIONAL: usize = 20;
-/// With batches of nearly 1 MiB, which is what a broker takes at most by default.
+/// Clients that send batches just below the default maximum of 1 MiB.
 const LARGE: usize = 40;
 const LARGE_BYTES: usize = 1_000_000;
 const SLOW_READERS: usize = 30;
@@ -34,10 +34,10 @@ const READ_NOTHING: usize = 30;
 const BYTE_A_SECOND: usize = 20;
 
 const CODECS: [&str; 4] = ["none", "lz4", "zstd", "snappy"];
-/// Answers that make a client try again; any other is a fault.
+/// Error codes that a client retries. Any other code fails the test.
 const RETRIABLE: [i16; 4] = [5, 6, 7, 56];
 
-/// Threads that end when they are told to.
+/// The running client threads.
 pub(crate) struct Clients {
     threads: Vec<JoinHandle<()>>,
     shared: Arc<Shared>,
@@ -67,7 +67,7 @@ impl Clients {
         Self::start_some(address, topic, ledger, &all)
     }
 
-    /// Those that neither read nor send.
+    /// Starts only the stalled clients, which read nothing or send one byte a second.
     pub(crate) fn start_silent(address: &str, topic: &str) -> Self {
         let silent: [(Client, usize); 2] = [(reads_nothing, 100), (byte_a_second, 100)];
         Self::start_some(address, topic, &Arc::default(), &silent)
@@ -97,20 +97,20 @@ impl Clients {
         Self { threads, shared }
     }
 
-    /// Ends all of them; what they were told.
+    /// Stops all clients and returns a summary of their retries.
     pub(crate) fn stop(mut self) -> String {
         self.shared.over.store(true, Ordering::Relaxed);
-        self.threads.drain(..).for_each(|thread| thread.join().expect("a client as it should be"));
+        self.threads.drain(..).for_each(|thread| thread.join().expect("no client panicked"));
         let count = |of: &AtomicU64| of.load(Ordering::Relaxed);
         format!(
-            "told {} times to try again, connected {} times anew",
+            "{} retriable errors, {} connections opened",
             count(&self.shared.told_to_retry),
             count(&self.shared.disconnected),
         )
     }
 }
 
-/// Those of a test that has failed must not load the next one.
+/// The clients of a failed test must not load the next one.
 impl Drop for Clients {
     fn drop(&mut self) {
         self.shared.over.store(true, Ordering::Relaxed);
@@ -122,7 +122,7 @@ impl Shared {
         self.over.load(Ordering::Relaxed)
     }
 
-    /// A connection that gives up by itself, so that its thread ends.
+    /// Connects with short timeouts, so that the thread notices when it must stop.
     fn connect(&self) -> Option<TcpStream> {
         let stream = TcpStream::connect(&self.address).ok()?;
         stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -138,7 +138,7 @@ impl Shared {
     }
 }
 
-/// Bytes that no codec makes smaller.
+/// Returns incompressible bytes.
 fn noise(random: &SeededRandom, len: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(len + 8);
     while bytes.len() < len {
@@ -148,7 +148,7 @@ fn noise(random: &SeededRandom, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Writes down what was acknowledged.
+/// Enters acknowledged records in the ledger.
 struct Writes(Arc<Ledger>);
 
 impl ClientContext for Writes {}
@@ -190,13 +190,13 @@ fn idempotent(shared: &Shared, number: usize) {
             Err((error, _)) => panic!("producer {number}: {error}"),
         };
     }
-    producer.flush(5 * PATIENCE).expect("what is on its way arrives");
+    producer.flush(5 * PATIENCE).expect("the records in flight are acknowledged");
 }
 
 /// Transactions of a few records each; one in four is aborted.
 fn transactional(shared: &Shared, number: usize) {
     let random = SeededRandom::new(1_000 + number as u64);
-    // One with a thread that takes delivery reports: an abort waits for those of all records.
+    // An abort waits for all delivery reports, so this producer needs a polling thread.
     let producer: ThreadedProducer<DefaultProducerContext> = config(&shared.address)
         .set("transactional.id", format!("{}-{number}", shared.topic))
         .set("transaction.timeout.ms", "600000")
@@ -212,7 +212,10 @@ fn transactional(shared: &Shared, number: usize) {
             let partition = (random.next_u64() % PARTITIONS as u64) as i32;
             let record: BaseRecord<'_, (), _> =
                 BaseRecord::to(&shared.topic).partition(partition).payload(&value);
-            producer.send(record).map_err(|(error, _)| error).expect("room in the queue");
+            producer
+                .send(record)
+                .map_err(|(error, _)| error)
+                .expect("space in the producer's queue");
         }
         if aborted {
             until_done("abort", || producer.abort_transaction(PATIENCE));
@@ -222,7 +225,7 @@ fn transactional(shared: &Shared, number: usize) {
     }
 }
 
-/// Tries again as long as librdkafka says that it may.
+/// Retries while librdkafka reports the error as retriable.
 fn until_done(what: &str, step: impl Fn() -> Result<(), KafkaError>) {
     let end = Instant::now() + 5 * PATIENCE;
     loop {
@@ -236,7 +239,7 @@ fn until_done(what: &str, step: impl Fn() -> Result<(), KafkaError>) {
     }
 }
 
-/// One large batch after the other, each of which is answered or its connection closed.
+/// Sends large batches one at a time. Each gets a response, or its connection is closed.
 fn large(shared: &Shared, number: usize) {
     let random = SeededRandom::new(2_000 + number as u64);
     while !shared.is_over() {
@@ -246,7 +249,7 @@ fn large(shared: &Shared, number: usize) {
             let value = Bytes::from(noise(&random, LARGE_BYTES));
             let (partition, digest) = (number as i32, digest(&value));
             let request = produce_request(&shared.topic, partition, value);
-            // It may have been appended all the same: nobody was told.
+            // The batch may have been appended, but it was not acknowledged.
             let Ok(answer) = connection.call(9, &request) else { break };
             let answered = &answer.responses[0].partition_responses[0];
             match answered.error_code {
@@ -260,7 +263,7 @@ fn large(shared: &Shared, number: usize) {
     }
 }
 
-/// Asks for 50 MiB and takes them at 100 KiB a second.
+/// Fetches 50 MiB and reads the response at 100 KiB a second.
 fn slow_reader(shared: &Shared, _number: usize) {
     let request = raw::frame(12, &fetch_request(&shared.topic, PARTITIONS));
     let mut buffer = vec![0; 10_000];
@@ -281,7 +284,7 @@ fn slow_reader(shared: &Shared, _number: usize) {
     }
 }
 
-/// Asks for everything as often as the broker takes it, and reads no answer.
+/// Pipelines fetches until the broker stops reading them, and never reads a response.
 fn reads_nothing(shared: &Shared, _number: usize) {
     let request = raw::frame(12, &fetch_request(&shared.topic, PARTITIONS));
     let Some(mut stream) = shared.connect() else { return };
@@ -289,7 +292,7 @@ fn reads_nothing(shared: &Shared, _number: usize) {
     shared.pause(Duration::from_secs(86_400));
 }
 
-/// A large request that never gets whole.
+/// Sends a large request too slowly to ever complete it.
 fn byte_a_second(shared: &Shared, number: usize) {
     let value = Bytes::from(vec![7; LARGE_BYTES]);
     let request = raw::frame(9, &produce_request(&shared.topic, number as i32 % PARTITIONS, value));
@@ -302,7 +305,7 @@ fn byte_a_second(shared: &Shared, number: usize) {
     }
 }
 
-/// A topic that is not needed any more: the next round has its own.
+/// Deletes the topic of a finished round.
 pub(crate) fn delete_topic(address: &str, topic: &str) {
     let mut connection = Connection::open(address, PATIENCE).unwrap();
     let name = StrBytes::from_string(topic.to_owned()).into();

@@ -1,4 +1,4 @@
-//! What was acknowledged, and whether it is there.
+//! Tracks the acknowledged records and verifies that they are in the log.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{HashMap, HashSet};
@@ -11,10 +11,10 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 
 use crate::harness::{PATIENCE, config};
 
-/// Values of records of transactions that are to be aborted begin with this.
+/// The prefix of values in transactions that will be aborted.
 pub(crate) const TO_BE_ABORTED: &[u8] = b"aborted";
 
-/// Partition and offset of each acknowledged record, and what stands for its value.
+/// The digest of each acknowledged record's value, by partition and offset.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     acknowledged: Mutex<HashMap<(i32, i64), u64>>,
@@ -32,7 +32,8 @@ impl Ledger {
         assert_eq!(before, None, "two records at offset {offset} of partition {partition}");
     }
 
-    /// Reads the topic as read_committed: everything acknowledged is where it was said to be, nothing aborted is seen.
+    /// Reads the topic with `read_committed`. Asserts that every acknowledged record is at its
+    /// offset and that no aborted record is visible.
     pub(crate) fn assert_kept(&self, address: &str, topic: &str, partitions: i32) {
         let consumer: BaseConsumer = config(address)
             .set("group.id", "ledger")
@@ -72,6 +73,6 @@ impl Ledger {
 impl fmt::Display for Ledger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let acknowledged = self.acknowledged.lock().unwrap().len();
-        write!(f, "{acknowledged} acknowledged records are there")
+        write!(f, "{acknowledged} acknowledged records verified")
     }
 }

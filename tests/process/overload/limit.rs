@@ -1,16 +1,17 @@
-//! A hard limit of memory for a process.
+//! A hard memory limit for a process.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A control group with a limit, removed when dropped; or, where none can be made, only the number.
+/// A control group with a memory limit, removed when dropped. If none can be created, the limit is
+/// only checked afterwards.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
     group: Option<PathBuf>,
     bytes: u64,
 }
 
-/// Where groups are made and what the limit is called: of the first and of the second version of control groups.
+/// The mount point and the limit file, for cgroup v1 and v2.
 const HIERARCHIES: [(&str, &str); 2] =
     [("/sys/fs/cgroup/memory", "memory.limit_in_bytes"), ("/sys/fs/cgroup", "memory.max")];
 
@@ -25,7 +26,7 @@ impl MemoryLimit {
         self.group.as_deref()
     }
 
-    /// What the process and its group have used.
+    /// Describes the memory use of the process and its group.
     pub(crate) fn tell(&self, process: u32) -> String {
         let peak = peak_resident(process) >> 20;
         let read = |file: &str| {
@@ -40,7 +41,8 @@ impl MemoryLimit {
         format!("at most {peak} MiB resident {of_group:?}")
     }
 
-    /// The process lives, so within a group it has kept to the limit; else what was resident says so.
+    /// Asserts that the process stayed within the limit. In a control group, its survival proves
+    /// that.
     pub(crate) fn assert_kept(&self, process: u32) {
         if self.group.is_none() {
             let peak = peak_resident(process);
@@ -52,7 +54,7 @@ impl MemoryLimit {
 impl Drop for MemoryLimit {
     fn drop(&mut self) {
         if let Some(group) = &self.group {
-            // Works once the process in it has ended.
+            // This succeeds once the process in the group has exited.
             let _ = fs::remove_dir(group);
         }
     }
@@ -73,7 +75,7 @@ fn make_group(root: &str, limit: &str, bytes: u64) -> Option<PathBuf> {
     Some(group)
 }
 
-/// The most bytes that the process has had resident, without what the system can read again from files, as its code.
+/// Returns the peak resident memory, without file-backed pages such as code.
 fn peak_resident(process: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let field = |name: &str| {

@@ -1,13 +1,13 @@
-//! A broker in 64 MiB, under two hundred clients that want more than it can take: it slows them, and neither dies nor loses
-//! anything that it acknowledged.
+//! A broker limited to 64 MiB under two hundred clients that overload it. It must throttle them,
+//! survive, and lose nothing that it acknowledged.
 //!
 //! ```text
-//! cargo test --release --test process overload:: -- --nocapture                           # seconds
-//! HIGHWATER_OVERLOAD_ROUNDS=100 cargo test --release --test process overload:: -- --nocapture
+//! cargo test --release --test process overload:: -- --nocapture
+//! HIGHWATER_OVERLOAD_ROUNDS=100 .ci/long-tests --release --test process overload:: -- --nocapture
 //! ```
 //!
-//! The limit is a control group's where this process may make one (root, in most containers): above it the kernel kills, page
-//! cache included in what it counts. Where it may not, the most that was ever resident is compared with the limit.
+//! If this process may create a control group (as root in most containers), the kernel enforces the
+//! limit, page cache included. Otherwise the peak resident memory is compared with the limit.
 
 mod amplification;
 mod clients;
@@ -30,11 +30,12 @@ use crate::support::requests::produce_request;
 use crate::support::tier::short_or_long;
 
 const LIMIT_BYTES: u64 = 64 << 20;
-/// Given where there is no group: in one the broker finds by itself what it may take.
+/// The memory budget without a control group. Inside one, the broker derives its budget from the
+/// limit.
 const BUDGET: &str = "24MiB";
 const PARTITIONS: i32 = 64;
 
-/// Each test loads all of the machine or measures it, so they take turns.
+/// Each test saturates the machine and uses the same control group, so they run one at a time.
 static MACHINE: Mutex<()> = Mutex::new(());
 
 fn start_within(limit: &MemoryLimit, directory: &Path) -> Process {
@@ -75,7 +76,7 @@ fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_i
         clients::delete_topic(&address, &topic);
     }
     broker.signal(libc::SIGTERM);
-    assert_eq!(broker.wait(), Some(0), "a clean stop");
+    assert_eq!(broker.wait(), Some(0), "a clean shutdown");
 }
 
 /// `benches/wall_time.rs` bounds the latency in the same situation.
@@ -93,7 +94,7 @@ fn clients_that_read_nothing_or_send_a_byte_a_second_do_not_block_others() {
     println!("{}", silent.stop());
     produce_single_records(&address);
     broker.signal(libc::SIGTERM);
-    assert_eq!(broker.wait(), Some(0), "a clean stop");
+    assert_eq!(broker.wait(), Some(0), "a clean shutdown");
 }
 
 fn produce_single_records(address: &str) {

@@ -1,4 +1,4 @@
-//! The process as an operator meets it: start, stop, refusal, crash.
+//! The server process: startup, shutdown, startup errors and crashes.
 
 mod operation;
 
@@ -24,7 +24,7 @@ fn answers(address: SocketAddr) -> bool {
     is_answered(&mut TcpStream::connect(address).expect("the listener accepts"))
 }
 
-/// Asks for versions and reads the whole answer.
+/// Sends ApiVersions and reads the whole response.
 fn is_answered(stream: &mut TcpStream) -> bool {
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     stream.write_all(&ASK_VERSIONS).unwrap();
@@ -59,7 +59,7 @@ async fn a_broker_starts_serves_and_stops_inside_a_process() {
         let [address] = running.addresses()[..] else { panic!("{:?}", running.addresses()) };
         assert_ne!(address.port(), 0);
         assert!(tokio::task::spawn_blocking(move || answers(address)).await.unwrap());
-        assert!(!has_clean_mark(directory.path()), "a crash from here on is not a clean stop");
+        assert!(!has_clean_mark(directory.path()), "a running broker has no clean shutdown marker");
         running.stop().await.unwrap();
         assert!(has_clean_mark(directory.path()));
     }
@@ -127,50 +127,51 @@ fn sigterm_ends_with_0_and_the_mark_of_a_clean_stop() {
 fn a_second_signal_ends_at_once() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);
-    // Answers that nobody takes hold the stop up.
+    // Unread responses delay the shutdown.
     let mut stream = TcpStream::connect(process.address()).unwrap();
     stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     while stream.write_all(&ASK_VERSIONS.repeat(1000)).is_ok() {}
     process.signal(libc::SIGTERM);
-    // It has seen the first one when it accepts no longer.
+    // The listener closes when the first signal has been handled.
     while TcpStream::connect(process.address()).is_ok() {}
     assert_eq!(process.terminate_repeatedly(), Some(1));
     assert!(!has_clean_mark(directory.path()));
     drop(stream);
 }
 
-/// So few descriptors that the system refuses connections before the broker has as many as it wants to take.
+/// With so few descriptors, `accept` fails before the broker reaches its connection limit.
 #[test]
 fn too_few_descriptors_delay_connections_and_nothing_else() {
     let directory = DataDirectories::one();
     let process = Process::start_with_descriptors(directory.path(), 24);
-    let connect = || TcpStream::connect(process.address()).expect("the backlog has room");
+    let connect = || TcpStream::connect(process.address()).expect("the listen backlog is not full");
     let mut served: Vec<TcpStream> = (0..5).map(|_| connect()).collect();
     assert!(served.iter_mut().all(is_answered));
     let mut waiting: Vec<TcpStream> = (0..20).map(|_| connect()).collect();
     for _ in 0..3 {
-        assert!(served.iter_mut().all(is_answered), "those that were in are served on");
+        assert!(served.iter_mut().all(is_answered), "accepted connections are still served");
     }
     drop(served);
-    // Each takes the place of one that has gone.
+    // Each waiting connection is accepted when an earlier one closes.
     for mut stream in waiting.drain(..) {
         assert!(is_answered(&mut stream));
     }
 }
 
-/// Half of them: a topic can be made and written with all connections taken.
+/// Connections get half of the descriptors, so a topic can be created and written at the connection
+/// limit.
 #[test]
 fn connections_leave_descriptors_to_the_logs() {
     let directory = DataDirectories::one();
     let process = Process::start_with_descriptors(directory.path(), 64);
     let address = process.address().to_string();
-    let connect = || TcpStream::connect(process.address()).expect("the backlog has room");
+    let connect = || TcpStream::connect(process.address()).expect("the listen backlog is not full");
     let mut taken: Vec<TcpStream> = (0..32).map(|_| connect()).collect();
     assert!(taken.iter_mut().all(is_answered));
     let mut waiting = connect();
     taken.pop();
-    assert!(is_answered(&mut waiting), "in the place of the one that has gone");
-    // The commands have a connection each.
+    assert!(is_answered(&mut waiting), "accepted after another connection closed");
+    // Each command needs one connection.
     taken.pop();
     let said = commanded(&["topic", "create", "t", "--partitions", "3", "--broker", &address], "");
     assert_eq!(said, "created t\n");
@@ -196,7 +197,7 @@ fn more_partitions_and_segments_than_descriptors_are_recovered_and_stopped_clean
     process.wait();
     let mut process = Process::start_with_descriptors(directory.path(), 80);
     for topic in ["long", "wide"] {
-        // Asks every partition for its end.
+        // This queries the log end offset of every partition.
         ask(&process, &format!("topic describe {topic}"), "");
     }
     process.signal(libc::SIGTERM);
@@ -239,7 +240,7 @@ fn a_killed_broker_starts_again_and_serves() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);
     process.signal(libc::SIGKILL);
-    assert_eq!(process.wait(), None, "it did not end by itself");
+    assert_eq!(process.wait(), None, "the signal killed it");
     assert!(!has_clean_mark(directory.path()));
     let process = Process::start(directory.path(), &[]);
     assert!(answers(process.address()));
@@ -255,7 +256,7 @@ fn a_second_process_on_the_same_directory_is_refused_with_the_reason() {
     let lock = directory.path().join(".lock");
     assert!(text.contains("another process") && text.contains(lock.to_str().unwrap()), "{text}");
     assert!(text.contains(&process.id().to_string()) || !text.contains("pid"), "{text}");
-    assert!(answers(process.address()), "the first one goes on");
+    assert!(answers(process.address()), "the first broker keeps running");
 }
 
 #[test]

@@ -6,9 +6,10 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Stdio};
 
 use super::{DataDirectories, answers, has_clean_mark};
+use crate::harness::free_address;
 use crate::support::process::{BINARY, Process, command_of, refused};
 
-/// A broker with streams of the test's choice; killed when dropped.
+/// A broker process with standard streams chosen by the test; killed when dropped.
 struct Spawned(Child);
 
 impl Drop for Spawned {
@@ -27,11 +28,11 @@ impl Spawned {
     }
 
     fn signal(&self, signal: i32) {
-        // SAFETY: sends a signal to a child of ours that has not been waited for.
+        // SAFETY: signals a child that has not been reaped yet.
         assert_eq!(unsafe { libc::kill(self.0.id().cast_signed(), signal) }, 0);
     }
 
-    /// The output up to the line that announces the broker, and the address in that line.
+    /// Reads the output up to the startup line. Returns the output and the address in that line.
     fn announced(&mut self) -> (String, SocketAddr) {
         let mut output = String::new();
         let mut reader = BufReader::with_capacity(1, self.0.stdout.as_mut().unwrap());
@@ -44,7 +45,7 @@ impl Spawned {
         }
     }
 
-    /// Stops it cleanly and returns the rest of its output.
+    /// Shuts the broker down cleanly and returns the rest of its output.
     fn stop(&mut self) -> String {
         self.signal(libc::SIGTERM);
         let mut output = String::new();
@@ -106,7 +107,7 @@ fn a_standard_output_that_is_full_or_blocked_neither_ends_nor_holds_the_broker()
     let full = File::options().write(true).open("/dev/full").unwrap();
     for stdout in [Stdio::from(full), Stdio::from(blocked)] {
         let directory = DataDirectories::one();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address: SocketAddr = free_address().parse().unwrap();
         let mut broker = Spawned::by_shell(EXEC, &on(&directory, &address.to_string()), stdout);
         while TcpStream::connect(address).is_err() {
             assert_eq!(broker.0.try_wait().unwrap(), None);

@@ -1,4 +1,4 @@
-//! Transactional producers of both versions, as the test drives them.
+//! A common interface for transactional producers, and its implementation with librdkafka.
 
 use std::time::Duration;
 
@@ -8,30 +8,29 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::harness::{PATIENCE, config, group_client, send};
 
-/// The group whose offsets are part of the transactions, and what it reads.
+/// The group whose offsets the transactions commit, and the topic of those offsets.
 pub const GROUP: &str = "group";
 pub const SOURCE: &str = "source";
 
-/// How a transaction is to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Commit,
     Abort,
 }
 
-/// A producer with a transactional id that goes on when the broker comes back.
+/// A transactional producer that survives broker restarts.
 pub trait Producer: Send {
-    /// Takes the id over: what it had open is aborted first.
+    /// Initializes a producer for `id`, which aborts any open transaction of that id.
     fn take_over(address: &str, id: &str) -> Self;
     fn begin(&mut self);
-    /// Hands a record over; `flush` waits for it.
+    /// Queues a record; `flush` waits for its acknowledgement.
     fn send(&mut self, topic: &str, partition: i32, value: &str);
     fn flush(&mut self);
-    /// An offset of [`GROUP`] in [`SOURCE`] becomes part of the transaction.
+    /// Adds an offset of [`GROUP`] in [`SOURCE`] to the transaction.
     fn send_offset(&mut self, offset: i64);
-    /// Ends the transaction; the error if the broker does not let it.
+    /// Commits or aborts the transaction, or returns the broker's error.
     fn end(&mut self, end: End) -> Result<(), String>;
-    /// Begins to commit, and does not wait for the answer.
+    /// Starts a commit without waiting for the response.
     fn commit_and_leave(&mut self);
 }
 

@@ -1,4 +1,4 @@
-//! What consumers of committed records see.
+//! Reads topics with `read_committed`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ pub struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Everything in these partitions, once no transaction holds `topic` back.
+    /// Waits until `topic` has no open transaction, then reads all records of the given partitions.
     pub fn read(&self, (topic, partitions): (&str, i32), places: &[(&str, i32)]) -> Log {
         self.wait_until_stable(topic, partitions);
         let consumer = self.consumer("read_committed");
@@ -36,25 +36,26 @@ impl Reader<'_> {
                     log.entry(place).or_default().push(value.to_owned());
                 }
                 Err(KafkaError::PartitionEOF(_)) => left -= 1,
-                Err(error) => println!("the reader was told: {error}"),
+                Err(error) => println!("consumer error: {error}"),
             }
         }
         log
     }
 
-    /// Until the last stable offset of each partition is its high watermark: what was decided before a kill is carried out
-    /// after the restart, and clients do not wait for it.
+    /// Waits until each partition's last stable offset reaches its high watermark. The markers of a
+    /// transaction decided before a kill are written after the restart, and producers do not wait
+    /// for them.
     fn wait_until_stable(&self, topic: &str, partitions: i32) {
         let (committed, all) = (self.consumer("read_committed"), self.consumer("read_uncommitted"));
         let end = |consumer: &BaseConsumer, partition| {
             let watermarks = consumer.fetch_watermarks(topic, partition, PATIENCE);
-            watermarks.expect("an answer").1
+            watermarks.expect("a response").1
         };
         let limit = Instant::now() + PATIENCE;
         for partition in 0..partitions {
             while end(&committed, partition) < end(&all, partition) {
                 assert!(Instant::now() < limit, "a transaction is open in partition {partition}");
-                // A client has no way to be told.
+                // The protocol has no notification for this, so poll.
                 std::thread::sleep(Duration::from_millis(10));
             }
         }

@@ -1,7 +1,8 @@
-//! A producer of version 2 (KIP-890), request by request: librdkafka does not speak it yet.
+//! A producer for transaction version 2 (KIP-890), written with raw requests because librdkafka
+//! does not support it yet.
 //!
-//! Records and offsets join the transaction by themselves, and each end gives the producer a new epoch. What was not answered is
-//! sent again as it was, in its order, as Kafka's own client does.
+//! Produce and TxnOffsetCommit add their partitions implicitly, and each EndTxn bumps the epoch.
+//! Requests without a response are resent unchanged and in order, as Kafka's own client does.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -32,8 +33,8 @@ const END_TXN: i16 = 5;
 /// FindCoordinator's key type of transactional ids.
 const TRANSACTION: i8 = 1;
 
-/// Codes that a client answers by sending the same again: the broker is starting, the end before is not through, an earlier
-/// batch was told the same.
+/// Retriable error codes: the broker is starting, the previous transaction is still completing, or
+/// an earlier batch failed with one of these.
 const PASSING: [i16; 8] = [3, 6, 14, 15, 16, 45, 51, 56];
 
 pub struct V2 {
@@ -42,7 +43,8 @@ pub struct V2 {
     connection: Option<Connection>,
     producer: (i64, i16),
     sequences: HashMap<(String, i32), i32>,
-    /// Records that are not acknowledged, in their order; all were sent over the connection, if there is one.
+    /// Unacknowledged requests, in order. All of them were sent on the current connection, if there
+    /// is one.
     pending: VecDeque<ProduceRequest>,
 }
 
@@ -114,7 +116,7 @@ impl Producer for V2 {
             match answer.responses[0].partition_responses[0].error_code {
                 0 => drop(self.pending.pop_front()),
                 code if PASSING.contains(&code) => self.retry_later(),
-                code => panic!("a record is refused with {code}"),
+                code => panic!("Produce failed with error {code}"),
             }
         }
     }
@@ -169,7 +171,7 @@ impl V2 {
             .with_committed(end == End::Commit)
     }
 
-    /// Asks the same again and again until the answer is for good.
+    /// Retries a request until it succeeds or fails with a non-retriable error.
     fn until_passed<R: Request>(
         &mut self,
         version: i16,
@@ -185,12 +187,12 @@ impl V2 {
             {
                 return answer;
             }
-            assert!(Instant::now() < limit, "no answer that is for good");
+            assert!(Instant::now() < limit, "timed out retrying the request");
             self.retry_later();
         }
     }
 
-    /// The connection; a new one begins with the records that are not acknowledged.
+    /// Returns the connection. A new one first resends the unacknowledged requests.
     fn connected(&mut self) -> io::Result<&mut Connection> {
         if self.connection.is_none() {
             let mut connection = Connection::open(&self.address, PATIENCE)?;
@@ -204,7 +206,7 @@ impl V2 {
 
     fn retry_later(&mut self) {
         self.connection = None;
-        // A client has no way to be told when the broker is back.
+        // A client gets no notification when the broker is back, so it backs off.
         std::thread::sleep(Duration::from_millis(10));
     }
 }
