@@ -12,6 +12,7 @@ use crate::broker::TestBroker;
 use crate::captures;
 use crate::peer::{Peer, api, framed, request};
 use crate::support::isolation::is_isolated;
+use crate::support::tier;
 use crate::synthetic::{self, versions};
 
 const METADATA: i16 = 3;
@@ -50,7 +51,7 @@ fn shortest_captures() -> Vec<captures::Capture> {
 async fn requests_cut_at_every_byte_leave_the_broker_standing() {
     let broker = TestBroker::start().await;
     for capture in shortest_captures() {
-        for len in 0..capture.request.len() {
+        for len in (0..capture.request.len()).step_by(tier::sweep_stride()) {
             // As a frame of its own, with a length that fits, and as a frame whose rest never comes.
             let mut whole = Peer::connect(broker.address).await;
             whole.send_frame(&capture.request[..len]).await;
