@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::protocol::{Decodable, Message};
 
-use super::codec::{self, lift};
+use super::codec::{self, newer_versions};
 use super::guard::Field;
 use super::handler::{Disconnect, Outcome};
 use crate::broker::session::Session;
@@ -37,11 +37,11 @@ impl RequestContext {
 
     /// Like [`Self::decode`], for an API with versions that are newer than the generated codec.
     /// `layout` locates the newer fields, which are skipped.
-    pub(crate) fn decode_lifted<M: Decodable + Message>(
+    pub(crate) fn decode_newer<M: Decodable + Message>(
         &self,
         layout: &[Field],
     ) -> Result<M, Disconnect> {
-        lift::body(self.body.clone(), self.version, layout).map(|(message, _)| message)
+        newer_versions::body(self.body.clone(), self.version, layout).map(|(message, _)| message)
     }
 
     /// Calls `handler` and turns its error into [`Outcome::Close`].

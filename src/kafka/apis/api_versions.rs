@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::{GROUP_VERSION, TRANSACTION_VERSION};
-use crate::kafka::codec::{self, lift};
+use crate::kafka::codec::{self, newer_versions};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{Disconnect, ErrorCode, Outcome, guard};
 use crate::types::BrokerId;
@@ -44,15 +44,15 @@ pub(crate) fn handle(request: RequestContext, apis: Vec<ApiVersion>) -> HandlerR
     let (asked, target) = read(&request)?;
     let named = version >= CLIENT_NAMES_FROM;
     if named && !(is_name(&asked.client_software_name) && is_name(&asked.client_software_version)) {
-        return Ok(lift::reply(&failed(ErrorCode::InvalidRequest), version));
+        return Ok(newer_versions::reply(&failed(ErrorCode::InvalidRequest), version));
     }
     let session = &request.session;
     let misrouted = target.refusal(session.metadata().cluster_id(), session.node_id());
     if let Some(refusal) = misrouted {
-        return Ok(lift::reply(&failed(refusal), version));
+        return Ok(newer_versions::reply(&failed(refusal), version));
     }
     let response = ApiVersionsResponse::default().with_api_keys(apis);
-    Ok(lift::reply(&with_features(response, &request), version))
+    Ok(newer_versions::reply(&with_features(response, &request), version))
 }
 
 /// The cluster and broker that the client intends to reach (version 5). An address may have been
@@ -81,7 +81,7 @@ impl Target {
 
 fn read(request: &RequestContext) -> Result<(ApiVersionsRequest, Target), Disconnect> {
     let (asked, mut new_fields) =
-        lift::body(request.body.clone(), request.version, guard::API_VERSIONS)?;
+        newer_versions::body(request.body.clone(), request.version, guard::API_VERSIONS)?;
     let cluster_id = new_fields.next(|reader| Ok(reader.nullable_text()?.map(str::to_owned)))?;
     let node_id = new_fields.next(|reader| reader.int32())?;
     let target =

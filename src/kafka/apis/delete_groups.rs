@@ -9,7 +9,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 
 use super::shared::groups;
 use crate::coordinator::groups::GroupCommand;
-use crate::kafka::codec::lift::Raised;
+use crate::kafka::codec::newer_versions::Raised;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators::Asked;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec, guard};
@@ -19,7 +19,7 @@ use crate::types::wire::Writer;
 const FLEXIBLE_FROM: i16 = 2;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body: DeleteGroupsRequest = request.decode_lifted(guard::DELETE_GROUPS)?;
+    let body: DeleteGroupsRequest = request.decode_newer(guard::DELETE_GROUPS)?;
     let doomed = unique(body.groups_names);
     let mut asked: Vec<Asked<DeletableGroupResult>> = Vec::with_capacity(doomed.len());
     for group in &doomed {

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::broker::DirectoryUsage;
 use crate::broker::session::Session;
-use crate::kafka::codec::lift::{self, Raised};
+use crate::kafka::codec::newer_versions::{self, Raised};
 use crate::kafka::codec::{self, LongList};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
@@ -40,12 +40,12 @@ const NOT_CORDONED: u8 = 0;
 const UNKNOWN_LAG: i64 = -1;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body: DescribeLogDirsRequest = request.decode_lifted(guard::DESCRIBE_LOG_DIRS)?;
+    let body: DescribeLogDirsRequest = request.decode_newer(guard::DESCRIBE_LOG_DIRS)?;
     let (version, session) = (request.version, request.session.clone());
     let bytes = session.metadata().partition_count() * PARTITION_BYTES;
     if body.topics.is_none() && oversized::refuses(&session, "DescribeLogDirs", bytes) {
         let refused = |code| DescribeLogDirsResponse::default().with_error_code(code);
-        let known = lift::generated::<DescribeLogDirsResponse>(version);
+        let known = newer_versions::generated::<DescribeLogDirsResponse>(version);
         return Ok(oversized::reply(version >= ERROR_OF_ALL_FROM, known, refused));
     }
     Ok(blocking::later(session, bytes, move |session| respond(session, &body, version)))

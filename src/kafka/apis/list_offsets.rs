@@ -16,7 +16,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicNam
 use super::shared::read_errors;
 use crate::broker::session::{OffsetLookup, Session};
 use crate::broker::{FetchError, ListedOffset, ListedOffsets, OffsetQuery};
-use crate::kafka::codec::{self, lift};
+use crate::kafka::codec::{self, newer_versions};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{ErrorCode, Outcome, guard};
 use crate::log::Isolation;
@@ -29,7 +29,7 @@ const CONSUMER: i32 = -1;
 const LEADER_EPOCH_FROM: i16 = 4;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
-    let body: ListOffsetsRequest = request.decode_lifted(guard::LIST_OFFSETS)?;
+    let body: ListOffsetsRequest = request.decode_newer(guard::LIST_OFFSETS)?;
     let RequestContext { version, session, .. } = request;
     let isolation = isolation(&body);
     let mut topics = body.topics;
@@ -45,7 +45,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let isolation = isolation.unwrap_or(Isolation::ReadUncommitted);
     let ask = move || session.list_offsets(questions, isolation);
     Ok(Outcome::in_turn(ask, move |offsets| {
-        lift::encode(&Answers { version, offsets, refusals }.response(topics), version)
+        newer_versions::encode(&Answers { version, offsets, refusals }.response(topics), version)
     }))
 }
 

@@ -12,7 +12,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
 use super::shared::{append_errors, duplicates, transactions};
 use crate::broker::{MarkError, WriteMarker};
 use crate::coordinator::groups::MarkerError;
-use crate::kafka::codec::lift;
+use crate::kafka::codec::newer_versions;
 use crate::kafka::codec::txn_markers::{self, WritableMarker};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{ErrorCode, Outcome};
@@ -28,9 +28,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     // Kafka omits markers without partitions from the response.
     markers.retain(|marker| marker.marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
     let written = request.session.write_txn_markers(markers.iter().map(asked).collect());
-    Ok(Outcome::Serial(Box::pin(
-        async move { lift::reply(&response(markers, written.await), version) },
-    )))
+    Ok(Outcome::Serial(Box::pin(async move {
+        newer_versions::reply(&response(markers, written.await), version)
+    })))
 }
 
 fn asked(marker: &WritableMarker) -> WriteMarker {

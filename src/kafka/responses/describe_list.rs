@@ -13,7 +13,7 @@ use kafka_protocol::protocol::Encodable;
 use super::{coordinators, oversized};
 use crate::broker::session::Session;
 use crate::broker::{AnswerPermit, BoxFuture};
-use crate::kafka::codec::lift::Element;
+use crate::kafka::codec::newer_versions::Element;
 use crate::kafka::handler::{Disconnect, Outcome, Response, ResponsePart};
 use crate::types::wire::Writer;
 
