@@ -1,4 +1,4 @@
-//! What coordinators say that their state takes, beside what an allocator was asked for.
+//! Compares the coordinators' estimates of their state size with the bytes actually allocated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 use crate::support::allocator;
 use crate::support::group_requests::{call, commit_request, join_request, offsets_with, text};
 
-/// Told may be off by so many percent in either direction.
+/// The permitted error of an estimate, in either direction.
 const TOLERANCE_PERCENT: usize = 30;
 
 /// A shard without a log.
@@ -68,12 +68,12 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// What `fill` leaves in the shard must be what it is told to take.
+/// Asserts that the estimate for the state that `fill` creates is within the tolerance.
 fn compare(what: &str, fill: impl FnOnce(&mut Shard)) {
     compare_in(Shard::new(), what, fill);
 }
 
-/// As [`compare`]; returns the larger of the two numbers.
+/// Like [`compare`], for any shard. Returns the larger of the estimate and the measurement.
 fn compare_in<M: Machine>(
     mut shard: Shard<M>,
     what: &str,
@@ -84,13 +84,16 @@ fn compare_in<M: Machine>(
         shard.replies = Vec::new();
     });
     let told = shard.told();
-    println!("{what}: {held} bytes held, {told} told");
+    println!("{what}: {held} bytes allocated, {told} estimated");
     let off = held.abs_diff(told);
-    assert!(off * 100 <= held * TOLERANCE_PERCENT, "{what}: {held} bytes held, {told} told");
+    assert!(
+        off * 100 <= held * TOLERANCE_PERCENT,
+        "{what}: {held} bytes allocated, {told} estimated"
+    );
     held.max(told)
 }
 
-/// Joins without an id: version 3 is admitted at once.
+/// A JoinGroup without a member id, which version 3 admits immediately.
 fn join(group: &str, said: usize) -> GroupCommand {
     let request =
         join_request(group, said).with_session_timeout_ms(10_000).with_rebalance_timeout_ms(60_000);
@@ -105,7 +108,7 @@ fn commit(group: &str, topic: &str, partitions: i32, metadata: &str) -> GroupCom
 #[test]
 fn members_of_one_classic_group() {
     for said in [11, 1_000, 100_000] {
-        compare(&format!("300 members that say {said} bytes"), |shard| {
+        compare(&format!("300 members with {said} bytes of metadata"), |shard| {
             (0..300).for_each(|_| shard.ask(join("group", said)));
         });
     }
@@ -178,12 +181,12 @@ fn what_is_refused_without_memory_is_what_is_new() {
     assert!(grows(join("known", 1)));
 }
 
-/// A name of the length of a UUID.
+/// A name as long as a UUID.
 fn unique_name(number: usize) -> String {
     format!("{number:036}")
 }
 
-/// A member joins with one of the two protocols and leaves; the group keeps its offsets.
+/// A member joins with one of the two group protocols and leaves; the group retains its offsets.
 fn use_group_once(shard: &mut Shard, number: usize, partitions: i32) {
     let group = unique_name(number);
     if number.is_multiple_of(2) {

@@ -21,14 +21,14 @@ impl DiskImage {
         Self(TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap())
     }
 
-    /// What a process would read from `disk` at this moment.
+    /// Copies what a process would currently read from `disk`.
     pub fn export(disk: &SimulatedDisk) -> Self {
         let image = Self::empty();
         image.export_directory(&disk.restarted(), Path::new("/data"));
         image
     }
 
-    /// A disk with the log directories of this image, all synced.
+    /// Creates a simulated disk with the log directories of this image, fully synced.
     pub fn import(&self) -> SimulatedDisk {
         let disk = SimulatedDisk::new();
         LOG_DIRS.iter().for_each(|path| self.import_directory(&disk, Path::new(path)));
@@ -36,12 +36,13 @@ impl DiskImage {
         disk
     }
 
-    /// Where a path of the simulated disk is in the image.
+    /// Maps a path on the simulated disk to its path in the image.
     pub fn path(&self, simulated: impl AsRef<Path>) -> PathBuf {
         self.0.path().join(simulated.as_ref().strip_prefix("/").unwrap())
     }
 
-    /// Runs a command, followed by each log directory behind `flag`. Returns its output or error.
+    /// Runs a command with each log directory appended, preceded by `flag` if given. Returns its
+    /// output or error.
     pub fn run(&self, words: &[&str], flag: Option<&str>) -> Result<String, String> {
         let directories = LOG_DIRS.map(|path| self.path(path).display().to_string());
         let directories = directories.iter().flat_map(|path| flag.into_iter().chain([&**path]));

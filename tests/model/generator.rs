@@ -117,7 +117,7 @@ impl Dice {
         self.pick(&[Clean, Clean, CleanThenPowerCut, Kill, Kill, Kill, PowerCut, PowerCut])
     }
 
-    /// One that strikes within about `horizon` disk operations.
+    /// Draws a fault that triggers within about `horizon` disk operations.
     fn fault(&self, horizon: usize) -> Fault {
         let (after, lasting) = (self.below(horizon), self.below(3) == 0);
         let io_error = |what, after, errno| Fault::IoError { what, after, lasting, errno };

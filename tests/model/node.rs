@@ -1,4 +1,4 @@
-//! The machine: a simulated disk, a manual clock, the broker process on them, and injected faults.
+//! The simulated machine: a disk, a manual clock, the broker process, and injected faults.
 //!
 //! A crash takes a snapshot of the disk. The old broker keeps running on the abandoned disk until
 //! the test notices, and its responses after the snapshot count as lost.
@@ -49,7 +49,7 @@ impl Shutdown {
 /// `after` counts disk operations of the kind that fails.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
-    /// In the middle of whatever the broker is doing then.
+    /// Interrupts whatever the broker is doing at that moment.
     Crash { after: usize, shutdown: Shutdown },
     /// The broker may take directories offline or stop, and needs a restart.
     IoError { what: Touch, after: usize, lasting: bool, errno: i32 },
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Starts a broker; the error is why it refused.
+    /// Starts a broker, or returns the startup error.
     pub fn start(&mut self) -> Result<(), String> {
         let env = Env {
             clock: Arc::<ManualClock>::clone(&self.clock),
@@ -106,14 +106,14 @@ impl Node {
         Ok(())
     }
 
-    /// Ends the process, if there is one, and all injected faults. Returns how it really ended: a
-    /// crash may come first.
+    /// Ends the process, if any, and clears all injected faults. Returns how the process actually
+    /// ended, since an injected crash may come first.
     pub fn shut_down(&mut self, mut shutdown: Shutdown) -> Shutdown {
         let mut process = self.process.take();
         if shutdown.is_clean() && !self.has_crashed() {
             let stopped = process.as_mut().map_or(Ok(()), Process::stop);
             if let Err(error) = stopped {
-                assert!(self.is_impaired(), "a clean stop failed without a fault: {error}");
+                assert!(self.is_impaired(), "a clean shutdown failed without a fault: {error}");
                 shutdown =
                     if shutdown.loses_page_cache() { Shutdown::PowerCut } else { Shutdown::Kill };
             }
@@ -158,7 +158,7 @@ impl Node {
         }
     }
 
-    /// Disk space and descriptors are available again.
+    /// Makes disk space and file descriptors available again.
     pub fn end_exhaustion(&mut self) {
         self.disk.limit(usize::MAX);
         self.disk.break_at(None);
@@ -190,7 +190,7 @@ impl Node {
         self.clock.wall().get()
     }
 
-    /// Also runs the retention, checkpoints and file removals that fall due.
+    /// Advances the clock and runs the retention, checkpoints and file removals that become due.
     pub fn advance_clock(&self, step_ms: i64) {
         self.clock.advance_ms(step_ms);
         let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
@@ -231,7 +231,7 @@ impl Node {
 struct Process {
     /// `None` once stopped.
     broker: Option<(Runtime, Running)>,
-    /// With its read timeout.
+    /// The connection and its read timeout.
     connection: Option<(Connection, Duration)>,
 }
 
@@ -248,7 +248,7 @@ impl Process {
         let Some((runtime, running)) = self.broker.take() else { return Ok(()) };
         let stopped = runtime.block_on(async { tokio::time::timeout(HANG, running.stop()).await });
         runtime.shutdown_background();
-        stopped.expect("the stop hangs").map_err(|error| error.to_string())
+        stopped.expect("the shutdown hangs").map_err(|error| error.to_string())
     }
 }
 
@@ -263,7 +263,7 @@ impl Drop for Process {
     }
 }
 
-/// Runs blocking work; false if it hangs.
+/// Runs blocking work and returns `false` if it hangs.
 fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
     let work = runtime.spawn_blocking(work);
     runtime.block_on(async { tokio::time::timeout(HANG, work).await.is_ok() })

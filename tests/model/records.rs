@@ -43,7 +43,7 @@ pub struct Batch {
     /// The producer id, if the batch belongs to a transaction.
     pub transaction: Option<i64>,
     pub is_abort_marker: bool,
-    /// With their offsets. Empty in a control batch.
+    /// The records and their offsets. Empty for a control batch.
     pub records: Vec<(i64, Record)>,
 }
 

@@ -11,7 +11,7 @@ const OPERATIONS: usize = 150;
 
 pub struct Case {
     name: String,
-    /// Also chooses the broker's settings and what a power cut leaves.
+    /// Also determines the broker's settings and which writes survive a power cut.
     seed: u64,
     operations: Vec<Operation>,
 }

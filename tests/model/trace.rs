@@ -10,7 +10,7 @@ struct Trace {
     lines: Vec<String>,
     first_panic: Option<String>,
     warnings: usize,
-    /// Over all seeds.
+    /// Accumulated over all seeds.
     coverage: BTreeMap<&'static str, usize>,
 }
 
@@ -37,7 +37,7 @@ pub fn install() {
     }));
 }
 
-/// Panics are printed again.
+/// Restores the default panic hook.
 pub fn uninstall() {
     drop(std::panic::take_hook());
 }
@@ -52,7 +52,7 @@ pub fn line(text: String) {
     TRACE.lock().lines.push(text);
 }
 
-/// A detail of the current operation.
+/// Adds an indented line under the current operation.
 pub fn detail(text: impl std::fmt::Display) {
     line(format!("    {text}"));
 }

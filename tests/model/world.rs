@@ -1,4 +1,4 @@
-//! Everything that one seed works on.
+//! The state of one test case: the node, the ledger and the random source.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -13,19 +13,20 @@ use crate::trace;
 
 /// How long a client retries on a broker without faults.
 const RETRY_FOR: Duration = Duration::from_secs(10);
-/// Attempts after which a retrying client also moves the broker's clock.
+/// The number of attempts after which a retrying client also advances the broker's clock.
 const ATTEMPTS_IN_FROZEN_TIME: u32 = 10;
 
 pub struct World {
     pub node: Node,
     pub ledger: Ledger,
-    /// The disk that restoring the last backup gives, and the ledger of its moment.
+    /// The disk restored from the last backup, and the ledger at the time of that backup.
     pub backup: Option<(SimulatedDisk, Ledger)>,
     /// Data that the broker cannot rebuild was damaged, so it may report errors.
     pub damaged: bool,
-    /// While damage that costs records has yet to be logged: the number of warnings before it.
+    /// The warning count before damage that loses records was injected. The broker must log a
+    /// warning before it skips those records.
     pub unreported_damage: Option<usize>,
-    /// Requests that failed and starts that were refused, under a fault or damage.
+    /// The number of requests and startups that failed under a fault or damage.
     pub failures: usize,
     random: SeededRandom,
     last_id: i64,
@@ -34,7 +35,7 @@ pub struct World {
 impl World {
     pub fn new(seed: u64) -> Self {
         let mut node = Node::new(seed);
-        node.start().expect("a start on an empty disk");
+        node.start().expect("startup on an empty disk");
         let (ledger, random) = (Ledger::default(), SeededRandom::new(!seed));
         Self {
             node,
@@ -48,7 +49,7 @@ impl World {
         }
     }
 
-    /// Identifies a record or an offset commit. Never repeats, not even after a restore.
+    /// Returns a unique id for a record or an offset commit. Ids are not reused after a restore.
     pub fn next_id(&mut self) -> i64 {
         self.last_id += 1;
         self.last_id
@@ -66,8 +67,8 @@ impl World {
         self.damaged || self.node.is_impaired()
     }
 
-    /// Repeats `attempt` after retriable errors, as a client does. Under a fault, only errors that
-    /// pass by themselves are retried.
+    /// Repeats `attempt` after retriable errors, as a client does. Under a fault, only transient
+    /// errors are retried.
     pub fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Reply<T>) -> Reply<T> {
         let deadline = Instant::now() + RETRY_FOR;
         let mut attempts = 0;

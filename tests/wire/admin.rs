@@ -1,5 +1,5 @@
-//! A fixed sequence of admin requests that was asked of Apache Kafka 4.4.0 (`tests/golden/admin/Capture.java`), asked of us: field by
-//! field the same answers, but for what [`comparable`] names.
+//! Replays admin requests recorded against Apache Kafka 4.4.0 (`tests/golden/admin/Capture.java`).
+//! The responses must match field by field, except for what [`comparable`] normalizes.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 
 const STEPS: &[u8] = include_bytes!("../golden/admin/steps.jsonl.gz");
 
-/// What the recorded Kafka was started with, as far as it shows.
+/// The settings of the recorded Kafka that are visible in its responses.
 const PROPERTIES: &str = "
 process.roles=broker,controller
 node.id=0
@@ -27,7 +27,7 @@ offsets.topic.replication.factor=1
 log.retention.check.interval.ms=5000
 ";
 
-/// Steps about what is not served yet.
+/// Steps that use unsupported features.
 const NOT_SERVED: &[&str] = &[
     "configs of groups and client metrics",
     "set groups and client metrics",
@@ -62,9 +62,9 @@ async fn admin_requests_are_answered_as_kafka_answers_them() {
     assert_no_step_differs(&differences);
 }
 
-/// Topics that were created are the same ones if they have the same names.
+/// Maps Kafka's topic ids to ours by topic name.
 fn learn(ids: &mut Translation, step: &Step, answer: &Bytes) {
-    // Older versions of CreateTopics do not tell the id: Metadata does.
+    // Older CreateTopics versions do not return the id; Metadata does.
     let told = match (step.key, step.version) {
         (19, 7..) => created_ids,
         (3, 10..) => metadata_ids,
@@ -93,8 +93,9 @@ fn metadata_ids(version: i16, body: &Bytes) -> HashMap<String, [u8; 16]> {
     named.collect()
 }
 
-/// An answer as text, without what may differ: the order of elements (Kafka's is that of its hash tables, ours that of the
-/// request), addresses and ports, cluster id, settings of our own, words of documentation, room on the disk.
+/// Formats a response without the parts that may differ: element order (hash table order in Kafka,
+/// request order here), addresses, the cluster id, `highwater.*` configs, documentation text and
+/// disk space.
 fn comparable(key: i16, version: i16, body: Bytes) -> String {
     match key {
         3 => format!("{:#?}", metadata(decoded(version, &body))),

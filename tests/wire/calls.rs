@@ -1,4 +1,4 @@
-//! Typed questions to a broker, and what the tests of the data APIs have in common.
+//! Typed requests to a broker, and helpers shared by the tests of the data APIs.
 
 use bytes::Bytes;
 use highwater::config::BrokerSettings;
@@ -34,7 +34,7 @@ impl Session {
         Self::start_with(|_| {}).await
     }
 
-    /// A broker with settings changed by `change`.
+    /// Starts a broker whose settings are modified by `change`.
     pub(crate) async fn start_with(change: impl FnOnce(&mut BrokerSettings)) -> Self {
         Self::with(TestBroker::start_with(change).await).await
     }
@@ -44,7 +44,7 @@ impl Session {
         Self { broker, peer }
     }
 
-    /// Asks and reads the whole answer.
+    /// Sends a request and decodes the response.
     pub(crate) async fn call<A: Decodable>(
         &mut self,
         key: i16,
@@ -54,7 +54,7 @@ impl Session {
         call(&mut self.peer, key, version, request).await
     }
 
-    /// Creates a topic; its id.
+    /// Creates a topic and returns its id.
     pub(crate) async fn create(
         &mut self,
         name: &str,
@@ -90,7 +90,7 @@ impl Session {
     }
 }
 
-/// Asks and reads the whole answer.
+/// Sends a request and decodes the response, which must have no trailing bytes.
 pub(crate) async fn call<A: Decodable>(
     peer: &mut Peer,
     key: i16,
@@ -102,11 +102,11 @@ pub(crate) async fn call<A: Decodable>(
     let answer = peer.ask(api(key), version, &encoded(request, layout)).await;
     let mut body = answer.unwrap_or_else(|| panic!("{}: closed", what()));
     let decoded = A::decode(&mut body, layout).unwrap_or_else(|e| panic!("{}: {e}", what()));
-    assert!(body.is_empty(), "{}: bytes are left", what());
+    assert!(body.is_empty(), "{}: trailing bytes", what());
     decoded
 }
 
-/// acks=all, one partition.
+/// Builds a Produce request for one partition with acks=all.
 pub(crate) fn produce_request(
     topic: &str,
     partition: i32,

@@ -1,11 +1,12 @@
-//! What real clients sent to Apache Kafka 4.4.0, and its answers (`tests/golden/README.md`).
+//! Requests that real clients sent to Apache Kafka 4.4.0, with its responses (see
+//! `tests/golden/README.md`).
 
 use bytes::Bytes;
 use serde_json::Value;
 
 use crate::recording;
 
-/// A request and its answer; frames without their length.
+/// A request frame and its response frame, both without the length prefix.
 pub(crate) struct Capture {
     pub(crate) client: String,
     pub(crate) key: i16,
@@ -28,12 +29,12 @@ const FILES: [(&str, &[u8]); 10] = [
     ("segmentio-kafka-go", include_bytes!("../golden/wire/segmentio-kafka-go.jsonl.gz")),
 ];
 
-/// All of them.
+/// Returns the captures of all clients.
 pub(crate) fn all() -> Vec<Capture> {
     FILES.iter().flat_map(|(client, packed)| read(client, packed)).collect()
 }
 
-/// Those of one API.
+/// Returns the captures of one API.
 pub(crate) fn of(key: i16) -> Vec<Capture> {
     let captures: Vec<_> = all().into_iter().filter(|capture| capture.key == key).collect();
     assert!(!captures.is_empty(), "no captures of API {key}");

@@ -1,4 +1,4 @@
-//! The product's own client against the product.
+//! Tests Highwater's built-in client against the broker.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn topics_are_created_described_and_deleted() {
     let broker = TestBroker::start().await;
     let mut client = client(&broker).await;
     client.create_topic(&new_topic("first")).await.expect("created");
-    let again = client.create_topic(&new_topic("first")).await.expect_err("it exists");
+    let again = client.create_topic(&new_topic("first")).await.expect_err("the topic exists");
     assert_eq!(again.code(), Some(ErrorCode::TopicAlreadyExists));
     assert_eq!(again.to_string(), "topic first: Topic 'first' already exists.");
     let dry = NewTopic { validate_only: true, ..new_topic("dry") };
@@ -66,9 +66,9 @@ async fn topics_are_created_described_and_deleted() {
     assert!(client.describe(Topics::None).await.expect("described").topics.is_empty());
 
     client.delete_topic("first").await.expect("deleted");
-    let gone = client.describe(Topics::Named(&["first"])).await.expect_err("it is gone");
+    let gone = client.describe(Topics::Named(&["first"])).await.expect_err("the topic was deleted");
     assert_eq!(gone.code(), Some(ErrorCode::UnknownTopicOrPartition));
-    let twice = client.delete_topic("first").await.expect_err("it is gone");
+    let twice = client.delete_topic("first").await.expect_err("the topic was deleted");
     assert_eq!(twice.code(), Some(ErrorCode::UnknownTopicOrPartition));
     broker.stop().await;
 }
@@ -84,21 +84,21 @@ async fn records_come_back_as_they_were_sent() {
         let base = client.produce(to(acks), sent.clone()).await.expect("appended");
         assert_eq!(base, Offset::new(offset), "{acks:?}");
     }
-    // The question waits for what was appended before it.
+    // ListOffsets waits for the earlier appends on this connection, including the one with acks=0.
     let end = client.list_offset("records", PARTITION, OffsetAt::Latest).await.expect("listed");
     assert_eq!(end.offset, Offset::new(6));
     let first = client.list_offset("records", PARTITION, OffsetAt::Earliest).await.expect("listed");
     assert_eq!(first.offset, Offset::ZERO);
     let at = OffsetAt::Time(Timestamp::new(1));
     let none = client.list_offset("records", PARTITION, at).await.expect("listed");
-    assert_eq!(none.offset, Offset::NONE, "all records are of time 0");
+    assert_eq!(none.offset, Offset::NONE, "all records have timestamp 0");
 
     let fetched = client.fetch(from(Offset::ZERO)).await.expect("fetched");
     assert_eq!(fetched.high_watermark, Offset::new(6));
     assert_eq!(fetched.records.len(), 3 * sent.len());
     for (at, read) in fetched.records.chunks(sent.len()).enumerate() {
         assert_eq!(read[..8], (2 * at as i64).to_be_bytes());
-        // Length, then what lies behind the leader epoch: as sent.
+        // The length and everything after the leader epoch are unchanged.
         assert_eq!((&read[8..12], &read[16..]), (&sent[8..12], &sent[16..]));
     }
     let beyond = client.fetch(from(Offset::new(7))).await.expect_err("beyond the end");
@@ -108,7 +108,7 @@ async fn records_come_back_as_they_were_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_is_no_broker_is_named_as_such() {
-    let nobody = connect("127.0.0.1:1").await.expect_err("nobody listens there");
+    let nobody = connect("127.0.0.1:1").await.expect_err("nothing listens on this port");
     assert!(matches!(nobody, ClientError::Connect { .. }), "{nobody}");
 
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

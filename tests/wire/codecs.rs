@@ -1,4 +1,5 @@
-//! The hand-written codecs of the hot paths against the generated ones and against Kafka's own bytes.
+//! Compares the specialized Produce and Fetch codecs with the generated ones and with bytes
+//! captured from Kafka.
 
 use bytes::{Bytes, BytesMut};
 use highwater::env::{Random, SeededRandom};
@@ -17,7 +18,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use crate::captures;
 
-/// The bytes of a response whose records lie in memory.
+/// Concatenates the parts of a response whose records are in memory.
 fn flatten(response: &Response) -> Bytes {
     let mut bytes = BytesMut::new();
     for part in &response.parts {
@@ -37,11 +38,11 @@ fn flatten(response: &Response) -> Bytes {
 
 fn encode(message: &impl Encodable, version: i16) -> Bytes {
     let mut bytes = BytesMut::new();
-    message.encode(&mut bytes, version).expect("the generated encoder takes it");
+    message.encode(&mut bytes, version).expect("the generated encoder accepts the message");
     bytes.freeze()
 }
 
-/// Random choices; the seed is printed, so that a failure can be had again.
+/// A random source that prints its seed, so that a failure can be reproduced.
 struct Dice(SeededRandom);
 
 impl Dice {
@@ -81,7 +82,7 @@ impl Dice {
     }
 }
 
-/// A topic as both codecs name it.
+/// Identifies a topic by id or by name.
 fn topic_key(name: &str, id: Uuid, by_id: bool) -> TopicKey<'_> {
     if by_id { TopicKey::Id(id) } else { TopicKey::Name(name) }
 }
@@ -90,7 +91,7 @@ fn message_name(name: &str) -> messages::TopicName {
     StrBytes::from_string(name.to_owned()).into()
 }
 
-/// Reads with our reader and compares with what the generated decoder says.
+/// Asserts that the specialized parser and the generated decoder agree on `body`.
 fn assert_same_produce_request(body: &Bytes, version: i16) {
     let theirs = messages::ProduceRequest::decode(&mut body.clone(), version).expect("decodes");
     let ours = ProduceRequest::parse_body(body.clone(), version).expect("parses");
@@ -98,7 +99,7 @@ fn assert_same_produce_request(body: &Bytes, version: i16) {
     assert_eq!(ours.timeout_ms, theirs.timeout_ms);
     let transactional_id = theirs.transactional_id.as_ref().map(|id| id.as_str());
     assert_eq!(ours.transactional_id(), transactional_id);
-    // Topics without partitions are not told of.
+    // The specialized parser skips topics without partitions.
     let theirs = || theirs.topic_data.iter().filter(|topic| !topic.partition_data.is_empty());
     assert_eq!(ours.topics, theirs().count());
     assert_eq!(ours.topics().count(), theirs().count());
@@ -162,7 +163,7 @@ fn produce_requests_of_every_version_read_as_the_generated_decoder_reads_them() 
     }
 }
 
-/// The same random answer for one partition, for both encoders.
+/// Builds the same random partition response for both encoders.
 fn random_answer<'a>(
     dice: &Dice,
     version: i16,
@@ -249,7 +250,7 @@ fn produce_responses_of_every_version_are_those_of_the_generated_encoder() {
     }
 }
 
-/// A captured response without its header.
+/// Returns a captured response without its header.
 fn body_of(capture: &captures::Capture, flexible_from: i16) -> Option<Bytes> {
     let tags = usize::from(capture.version >= flexible_from);
     capture.response.as_ref().map(|response| response.slice(4 + tags..))
@@ -268,7 +269,7 @@ fn produce_responses_of_kafka_are_written_as_kafka_writes_them() {
         let theirs =
             messages::ProduceResponse::decode(&mut body.clone(), version).expect("decodes");
         if !theirs.node_endpoints.is_empty() {
-            // One node has nobody else to point at.
+            // Produce responses of a single node never carry node endpoints.
             continue;
         }
         let mut ours = ProduceResponse::new(version, theirs.responses.len(), 1);
@@ -296,7 +297,7 @@ fn produce_responses_of_kafka_are_written_as_kafka_writes_them() {
     assert!(compared > 20, "{compared}");
 }
 
-/// Records in one or two shared pieces.
+/// Returns random records split into at most two shared buffers.
 fn random_records(dice: &Dice) -> (Slice, Bytes) {
     let all = dice.bytes();
     let cut = dice.below(all.len() + 1);

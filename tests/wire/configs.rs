@@ -1,5 +1,5 @@
-//! Configs over a socket: they take effect, and describing them costs no more than it may. What Kafka answers to each request is
-//! compared in `admin.rs`.
+//! Dynamic config changes take effect, and DescribeConfigs responses are bounded. `admin.rs`
+//! compares the responses with Kafka's.
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -43,7 +43,7 @@ async fn set(session: &mut Session, kind: i8, name: &str, key: &str, value: Opti
     assert_eq!(code, NONE, "{message}");
 }
 
-/// Error code and text.
+/// Sets or deletes a config and returns the error code and message.
 async fn try_set(
     session: &mut Session,
     kind: i8,
@@ -67,10 +67,10 @@ async fn try_set(
     (answer.error_code, answer.error_message.as_deref().unwrap_or_default().to_owned())
 }
 
-/// As Kafka's coordinators do, whose records go the way of all others.
+/// As in Kafka, whose coordinators use the ordinary append path.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_of_a_coordinator_have_the_type_of_time_of_its_topic() {
-    // Of the group `g`, whose hash is that of its one letter.
+    // The partition of group `g`, whose hash code is the code of its only letter.
     const PARTITION: i32 = b'g' as i32 % 50;
     const LOG_APPEND_TIME: u8 = 0x08;
     let mut session = Session::start().await;
@@ -106,9 +106,9 @@ async fn configs_take_effect_when_they_are_answered() {
     set(&mut session, TOPIC, "t", "max.message.bytes", None).await;
     assert_eq!(produced(&mut session).await, NONE);
     set(&mut session, BROKER, "", "message.max.bytes", Some("1000")).await;
-    assert_eq!(produced(&mut session).await, MESSAGE_TOO_LARGE, "the default of all brokers");
+    assert_eq!(produced(&mut session).await, MESSAGE_TOO_LARGE, "the cluster-wide default applies");
     set(&mut session, BROKER, "1", "message.max.bytes", Some("5000")).await;
-    assert_eq!(produced(&mut session).await, NONE, "this broker's own value is stronger");
+    assert_eq!(produced(&mut session).await, NONE, "the per-broker value takes precedence");
     session.broker.stop().await;
 }
 
@@ -147,7 +147,7 @@ async fn a_group_has_configs_before_it_exists() {
     session.broker.stop().await;
 }
 
-/// Name and type of what there is to configure.
+/// Returns the name and type of each config resource.
 async fn listed(session: &mut Session, types: &[i8]) -> Vec<(String, i8)> {
     let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
     let answer: ListConfigResourcesResponse =
@@ -185,15 +185,15 @@ async fn limits_of_connections_change_while_the_broker_runs() {
     Peer::connect(address).await.closed().await;
     set(&mut session, BROKER, "", "max.connections.per.ip.overrides", Some("127.0.0.1:2")).await;
     let mut second = Peer::connect(address).await;
-    assert!(ping(&mut second).await, "one more for this address");
+    assert!(ping(&mut second).await, "the override allows a second connection");
     set(&mut session, BROKER, "", "max.connections.per.ip.overrides", None).await;
     set(&mut session, BROKER, "", "max.connections.per.ip", None).await;
     set(&mut session, BROKER, "1", "max.connections", Some("2")).await;
     let mut third = Peer::connect(address).await;
     third.send_frame(&request(api(API_VERSIONS), 0, 1, &[])).await;
-    assert!(ping(&mut second).await, "those that are open stay");
+    assert!(ping(&mut second).await, "existing connections stay open");
     set(&mut session, BROKER, "1", "max.connections", Some("3")).await;
-    assert!(third.frame().await.is_some(), "whoever waits is let in");
+    assert!(third.frame().await.is_some(), "the waiting connection is accepted");
     session.broker.stop().await;
 }
 
@@ -221,7 +221,7 @@ async fn what_only_a_restart_changes_is_refused_and_not_ignored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_request_cannot_ask_for_an_answer_of_any_length() {
     let mut session = Session::start().await;
-    // The same name twice would be answered once; with leading zeros it is still broker 1.
+    // Identical names are deduplicated, so use leading zeros: each name still means broker 1.
     let resource = |zeros| {
         DescribeConfigsResource::default()
             .with_resource_type(BROKER)

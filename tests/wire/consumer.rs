@@ -1,4 +1,4 @@
-//! A member of a group of the consumer protocol (KIP-848), over a connection of its own.
+//! A member of a consumer protocol group (KIP-848), with its own connection.
 
 use std::net::SocketAddr;
 
@@ -14,10 +14,10 @@ pub(crate) const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
 const NONE: i16 = 0;
 
-/// Partitions of topics, by id and index.
+/// Partition indexes by topic id.
 pub(crate) type Partitions = Vec<(uuid::Uuid, Vec<i32>)>;
 
-/// One member and what it owns.
+/// A group member and its assigned partitions.
 pub(crate) struct Consumer {
     pub(crate) peer: Peer,
     pub(crate) version: i16,
@@ -28,14 +28,14 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    /// The member makes its own id.
+    /// Connects and generates the member id on the client side.
     pub(crate) async fn new(address: SocketAddr, group: &str, version: i16) -> Self {
         let peer = Peer::connect(address).await;
         let id = uuid::Uuid::from_u128(u128::from(peer.local_port())).to_string();
         Self { peer, version, group: group.to_owned(), id, epoch: 0, owned: Vec::new() }
     }
 
-    /// A heartbeat that says nothing but that the member is there.
+    /// Builds a heartbeat without any optional fields.
     pub(crate) fn heartbeat(&self) -> ConsumerGroupHeartbeatRequest {
         ConsumerGroupHeartbeatRequest::default()
             .with_group_id(text(&self.group).into())
@@ -52,7 +52,7 @@ impl Consumer {
         call(&mut self.peer, CONSUMER_GROUP_HEARTBEAT, self.version, asked).await
     }
 
-    /// What a member says when it joins.
+    /// Builds the initial heartbeat, which joins the group.
     pub(crate) fn join_request(&self, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
         self.heartbeat()
             .with_rebalance_timeout_ms(60_000)
@@ -60,7 +60,7 @@ impl Consumer {
             .with_topic_partitions(Some(Vec::new()))
     }
 
-    /// Joins and takes what it is given.
+    /// Joins the group and adopts the assignment in the response.
     pub(crate) async fn join(&mut self, topics: &[&str]) -> ConsumerGroupHeartbeatResponse {
         let asked = self.join_request(topics);
         let answer = self.send(&asked).await;
@@ -68,7 +68,7 @@ impl Consumer {
         answer
     }
 
-    /// Tells what it owns and takes what it is given.
+    /// Reports the owned partitions and adopts the assignment in the response.
     pub(crate) async fn beat(&mut self) -> ConsumerGroupHeartbeatResponse {
         let owned = self.owned.iter().map(|(topic, partitions)| {
             TopicPartitions::default().with_topic_id(*topic).with_partitions(partitions.clone())
@@ -79,8 +79,8 @@ impl Consumer {
         answer
     }
 
-    /// Heartbeats, as members do, until it has been given so many partitions and has said so: a coordinator may let a while
-    /// pass before it assigns anew (`group.consumer.assignment.interval.ms`).
+    /// Heartbeats until the member owns `partitions` partitions and has acknowledged them. The
+    /// coordinator may delay a new assignment (`group.consumer.assignment.interval.ms`).
     pub(crate) async fn beat_until_owning(&mut self, partitions: usize) {
         while self.partitions().len() != partitions {
             self.beat().await;
@@ -100,7 +100,7 @@ impl Consumer {
         }
     }
 
-    /// Its partitions, whatever their topics.
+    /// Returns the sorted indexes of the owned partitions of all topics.
     pub(crate) fn partitions(&self) -> Vec<i32> {
         let mut all: Vec<i32> =
             self.owned.iter().flat_map(|(_, partitions)| partitions).copied().collect();

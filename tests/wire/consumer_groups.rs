@@ -1,4 +1,5 @@
-//! Groups of the consumer protocol: ConsumerGroupHeartbeat (68), ConsumerGroupDescribe (69), in every version.
+//! Consumer protocol groups: every version of ConsumerGroupHeartbeat (68) and ConsumerGroupDescribe
+//! (69).
 
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
@@ -44,8 +45,9 @@ async fn two_members(broker: &TestBroker, version: i16) {
 
     let mut second = Consumer::new(broker.address, &group, version).await;
     second.join(&["t"]).await;
-    assert_eq!(second.partitions(), [0; 0], "nothing is free yet: v{version}");
-    // The first is told what to keep, keeps only that and says so; then the rest is the second's.
+    assert_eq!(second.partitions(), [0; 0], "no partition is revoked yet: v{version}");
+    // The first member revokes two partitions and acknowledges that; only then does the second get
+    // them.
     first.beat_until_owning(2).await;
     second.beat_until_owning(2).await;
     let all = [first.partitions(), second.partitions()].concat();

@@ -1,4 +1,5 @@
-//! What clients and probes are told of damaged files, and of batches beyond a limit of ours.
+//! What clients and `/readyz` report for damaged files and for batches that exceed a Highwater
+//! limit.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -18,8 +19,8 @@ use crate::records::batch;
 const CORRUPT_MESSAGE: i16 = 2;
 const MESSAGE_TOO_LARGE: i16 = 10;
 
-/// A broker with three records in `t-0`, two of them in its first segment; and that segment's file
-/// of this kind.
+/// Starts a broker with three records in `t-0`, two of them in the first segment. Also returns that
+/// segment's file with the extension `kind`.
 async fn with_a_sealed_segment(kind: &str) -> (Session, PathBuf) {
     let broker = TestBroker::start_set(&[("highwater.http.listen", "127.0.0.1:0")]).await;
     let mut session = Session::with(broker).await;
@@ -70,7 +71,7 @@ async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_the_stop() {
         ready.contains(" 200 ") && ready.contains("t-0/00000000000000000000.index: "),
         "{ready}"
     );
-    // Checks every index against its log.
+    // Stopping a test broker verifies every index against its log.
     session.broker.stop().await;
 }
 

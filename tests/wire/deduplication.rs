@@ -1,5 +1,5 @@
-//! A deliberate difference: Kafka answers what a query names twice twice, Highwater once. This
-//! makes of a recorded response of Kafka the one that is expected here.
+//! A deliberate difference from Kafka: if a request names an item twice, Kafka responds to it twice
+//! and Highwater once. This module converts a recorded Kafka response into the expected one.
 
 use std::collections::HashSet;
 use std::hash::Hash;

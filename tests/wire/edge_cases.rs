@@ -1,4 +1,5 @@
-//! Odd requests, as no client sends them: what Apache Kafka 4.4.0 answers, field by field where it is not what one would expect.
+//! Unusual requests that no client sends. The expected responses are those of Apache Kafka 4.4.0,
+//! including its surprising fields.
 
 use highwater::config::BrokerSettings;
 use highwater::kafka::codec::id_to_wire;
@@ -41,7 +42,7 @@ const TOPIC: i8 = 2;
 /// The broker's id.
 const NODE: i32 = 1;
 
-/// First version of Fetch that is told a leader.
+/// The first Fetch version whose error responses identify the current leader.
 const LEADER_FROM: i16 = 16;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,8 +88,8 @@ async fn null_for_topics_or_a_name_is_malformed_where_the_version_has_none() {
     let mut session = Session::start().await;
     let nameless = MetadataRequestTopic::default().with_name(None);
     let one = MetadataRequest::default().with_topics(Some(vec![nameless]));
-    // Null in the place of the array; an array of one null, without and with compact lengths, the second with nothing else asked
-    // for and no tags.
+    // A null array (v0), and an array with one null name in the classic (v1) and compact (v9)
+    // encodings. The v9 request has all flags off and no tagged fields.
     let bodies: [(i16, &[u8]); 3] =
         [(0, &[0xff; 4]), (1, &[0, 0, 0, 1, 0xff, 0xff]), (9, &[2, 0, 0, 0, 0, 0, 0])];
     for (version, body) in bodies {
@@ -141,10 +142,10 @@ async fn a_topic_without_name_and_id_fails_the_request_unless_another_has_an_id(
     session.broker.stop().await;
 }
 
-/// The topics that a request names, each with its partitions.
+/// The topics of a request, each with its partitions.
 type Asked<'a> = &'a [(&'a str, &'a [i32])];
 
-/// The topics that an answer names, each with index and code of its partitions.
+/// The topics of a response, each with the index and error code of its partitions.
 type Named = Vec<(String, Vec<(i32, i16)>)>;
 
 fn named(topics: &[(&str, &[(i32, i16)])]) -> Named {
@@ -273,7 +274,7 @@ async fn markers_of_a_producer_that_is_not_known_have_epochs_from_the_first_on()
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     session.create("__consumer_offsets", 1, &[]).await;
-    // Id, its epoch, that of the coordinator.
+    // Producer id, producer epoch, coordinator epoch, expected error.
     let cases = [
         (11, -2, 0, INVALID_PRODUCER_EPOCH),
         (12, i16::MIN, 0, INVALID_PRODUCER_EPOCH),
@@ -350,7 +351,7 @@ async fn a_replica_that_there_is_not_is_refused_behind_the_leader_epoch_and_befo
     const UNKNOWN_LEADER_EPOCH: i16 = 75;
     let mut session = Session::start().await;
     let id = session.create("t", 1, &[]).await;
-    // Partition, leader epoch, offset.
+    // Partition, leader epoch, offset, expected error.
     let cases = [
         (0, -1, 0, NOT_LEADER_OR_FOLLOWER),
         (0, -1, 9, NOT_LEADER_OR_FOLLOWER),
@@ -418,7 +419,7 @@ async fn who_fetches_in_an_older_epoch_is_told_the_leader_and_a_consumer_where_i
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
     let known: MetadataResponse = session.call(METADATA, 12, &request).await;
     let epoch = known.topics[0].partitions[0].leader_epoch;
-    assert!(epoch > 0, "it has begun another: {epoch}");
+    assert!(epoch > 0, "the restart bumps the leader epoch: {epoch}");
     let port = i32::from(session.broker.address.port());
     for (version, reader) in [(15, CONSUMER), (16, CONSUMER), (17, CONSUMER), (15, 3), (17, 3)] {
         let partition = FetchPartition::default().with_current_leader_epoch(0);
@@ -576,7 +577,7 @@ async fn a_marker_has_the_type_of_time_that_its_topic_has() {
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     const ATTRIBUTES_LOW_BYTE: usize = 22;
     let mut session = Session::start().await;
-    // Transactional and control; as the third, the broker's time.
+    // The transactional and control flags, plus 0x08 for `LogAppendTime`.
     for (topic, timestamp_type, attributes) in
         [("created", "CreateTime", 0x30), ("appended", "LogAppendTime", 0x38)]
     {

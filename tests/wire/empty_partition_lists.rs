@@ -1,4 +1,5 @@
-//! Topics that a request names without any of their partitions: Kafka's answers to most APIs do not name them, if they are there.
+//! Requests that name a topic with an empty partition list. For most APIs, Kafka omits such a topic
+//! from the response if it exists.
 
 use kafka_protocol::messages::delete_records_request::DeleteRecordsTopic;
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -50,7 +51,7 @@ async fn markers_are_for_producers_and_partitions_that_there_may_be() {
     let request = WriteTxnMarkersRequest::default()
         .with_markers(vec![marker(5, vec![]), marker(-1, vec![0])]);
     let answer: WriteTxnMarkersResponse = session.call(WRITE_TXN_MARKERS, 1, &request).await;
-    assert_eq!(answer.markers.len(), 1, "one of them is for nothing");
+    assert_eq!(answer.markers.len(), 1, "the marker without partitions is omitted");
     assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, UNKNOWN_SERVER_ERROR);
     session.broker.stop().await;
 }

@@ -21,7 +21,7 @@ const UNKNOWN_LEADER_EPOCH: i16 = 75;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
 
-/// Bytes of a batch that come from the broker: base offset and leader epoch.
+/// The bytes of a batch that the broker overwrites: base offset and leader epoch.
 const PATCHED: [std::ops::Range<usize>; 2] = [0..8, 12..16];
 
 pub(crate) fn asked(partition: i32, offset: i64) -> FetchPartition {
@@ -31,7 +31,7 @@ pub(crate) fn asked(partition: i32, offset: i64) -> FetchPartition {
         .with_partition_max_bytes(1 << 20)
 }
 
-/// At once, without a session.
+/// Builds a sessionless Fetch request that does not wait.
 pub(crate) fn request(topic: &str, partitions: Vec<FetchPartition>) -> FetchRequest {
     let topic = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions);
     FetchRequest::default()
@@ -119,7 +119,7 @@ async fn errors_come_at_once_with_empty_records() {
         let ends = (partition.high_watermark, partition.last_stable_offset);
         assert_eq!((ends, partition.log_start_offset), ((-1, -1), -1));
         assert_eq!(partition.records, Some(Bytes::new()));
-        // As Kafka has it: null where a read failed, none where there is nothing to read.
+        // As in Kafka, the list is null if the read failed and empty if the partition is unknown.
         let aborted = partition.aborted_transactions.map(|list| list.len());
         assert_eq!(aborted, (error == UNKNOWN_TOPIC_OR_PARTITION).then_some(0));
     }
@@ -184,7 +184,7 @@ async fn a_consumer_ahead_of_its_epoch_is_told_where_it_parts() {
     session.broker.stop().await;
 }
 
-/// The next request of a session: only changes are named.
+/// Builds an incremental fetch request with no changes.
 fn incremental(session_id: i32, epoch: i32) -> FetchRequest {
     request("", Vec::new())
         .with_topics(Vec::new())
@@ -211,7 +211,7 @@ async fn a_session_sends_only_what_is_new() {
     session.produce("t", 1, batch(&[b"new"])).await;
     let answer: FetchResponse = session.call(FETCH, 12, &incremental(id, 2)).await;
     assert_eq!(sent_partitions(&answer), [1]);
-    // It goes on behind what it has got, and no longer cares for partition 2.
+    // Advance partition 1 past the received record and remove partition 2 from the session.
     let moved =
         FetchTopic::default().with_topic(topic_name("t")).with_partitions(vec![asked(1, 1)]);
     let forgotten = ForgottenTopic::default().with_topic(topic_name("t")).with_partitions(vec![2]);
@@ -283,7 +283,7 @@ async fn wrong_sessions_are_refused_as_a_whole() {
     session.broker.stop().await;
 }
 
-/// Kafka's `DelayedFetch`: only a fetch in the last segment waits for `min_bytes`.
+/// As in Kafka's `DelayedFetch`, only a fetch in the active segment waits for `min_bytes`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_in_a_closed_segment_does_not_wait_for_more_than_the_segment_has() {
     let mut session = Session::start().await;

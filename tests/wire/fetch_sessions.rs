@@ -25,11 +25,11 @@ const DELETE_TOPICS: i16 = 20;
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
-/// The most partitions that a topic is created with.
+/// The largest partition count that these tests create.
 const IDLE_MANY: i32 = 9_999;
 const FOREVER_MS: i32 = 600_000;
 
-/// The client's side of a session over the first partitions of topic `t`.
+/// The client side of a fetch session over the first partitions of topic `t`.
 struct Reader {
     peer: Peer,
     /// The next request, without changes.
@@ -45,7 +45,7 @@ impl Reader {
         Self { peer, next: full.with_topics(Vec::new()).with_session_id(opened.session_id) }
     }
 
-    /// An incremental fetch that moves to `positions`.
+    /// Sends an incremental fetch that updates the fetch offsets to `positions`.
     async fn call(&mut self, positions: &[(i32, i64)]) -> FetchResponse {
         self.next.session_epoch += 1;
         let moved = positions.iter().map(|&(index, offset)| asked(index, offset)).collect();
@@ -59,7 +59,7 @@ impl Reader {
         response.responses.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
-    /// A fetch that is waiting in the broker when `change` begins.
+    /// Sends a fetch and runs `change` once the fetch is waiting in the broker.
     async fn fetch_during(
         &mut self,
         session: &mut Session,
@@ -122,9 +122,10 @@ async fn an_idle_partition_reports_its_log_start_and_that_its_directory_is_offli
     let _: DeleteRecordsResponse = session.call(DELETE_RECORDS, 2, &delete).await;
     let sent = reader.fetch(&[]).await;
     assert_eq!((sent.len(), sent[0].log_start_offset), (1, 1));
-    session.broker.broker().partitions.directories()[0].fail("as the test says");
+    session.broker.broker().partitions.directories()[0].fail("injected failure");
     let sent = reader.fetch(&[]).await;
-    let written = sent.iter().find(|sent| sent.partition_index == 1).expect("it is sent");
+    let written =
+        sent.iter().find(|sent| sent.partition_index == 1).expect("partition 1 is in the response");
     assert_eq!(written.error_code, KAFKA_STORAGE_ERROR);
 }
 
@@ -138,7 +139,7 @@ async fn a_commit_wakes_a_session_that_is_idle_at_the_last_stable_offset() {
     let _: ProduceResponse = session.call(PRODUCE, 11, &produce).await;
     let mut reader = Reader::open(&session, 2, 1).await;
     assert!(reader.fetch(&[]).await.is_empty());
-    // What is idle for one isolation level is not for the other.
+    // A partition that is idle under `read_committed` has records under `read_uncommitted`.
     reader.next.isolation_level = 0;
     assert_eq!(with_records(&reader.fetch(&[]).await), [1]);
     reader.next.isolation_level = 1;
@@ -178,7 +179,7 @@ async fn nothing_of_a_deleted_topic_applies_to_its_successor() {
     session.create("t", 1, &[]).await;
     session.produce("t", 0, batch(&[b"new"])).await;
     assert_eq!(silent.call(&[]).await.error_code, FETCH_SESSION_ID_NOT_FOUND);
-    // The high watermark is the same number as before, but not the one that the client was sent.
+    // The high watermark has the same value as before but belongs to a new topic, so it is sent.
     assert_eq!(restating.fetch(&[(0, 1)]).await[0].high_watermark, 1);
     session.broker.stop().await;
 }
@@ -204,7 +205,8 @@ async fn sessions_stay_within_their_pool_and_further_clients_are_served_without(
     session.broker.stop().await;
 }
 
-/// What `meter` counts while `rounds` records are fetched one by one beside `idle` partitions.
+/// Returns the increase of `meter` while `rounds` records are fetched one by one in a session with
+/// `idle` partitions.
 async fn cost_beside(idle: i32, rounds: i64, meter: fn() -> usize) -> usize {
     let mut session = with_topic(idle).await;
     session.produce("t", 0, batch(&[b"first"])).await;
@@ -222,7 +224,7 @@ async fn cost_beside(idle: i32, rounds: i64, meter: fn() -> usize) -> usize {
     cost
 }
 
-/// Reading a partition, or registering a wait with it, allocates; so allocations count both.
+/// Both reading a partition and registering a waiter allocate, so allocated bytes measure both.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incremental_fetch_costs_the_same_beside_ten_times_the_idle_partitions() {
     if !is_isolated() {
@@ -230,7 +232,7 @@ async fn an_incremental_fetch_costs_the_same_beside_ten_times_the_idle_partition
     }
     let few = cost_beside(1_000, 20, allocated_bytes).await;
     let many = cost_beside(IDLE_MANY, 20, allocated_bytes).await;
-    assert!(many < few + few / 2, "{few} bytes beside 1,000, {many} beside {IDLE_MANY}");
+    assert!(many < few + few / 2, "{few} bytes with 1,000 idle, {many} with {IDLE_MANY}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

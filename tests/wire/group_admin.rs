@@ -20,9 +20,9 @@ const NONE: i16 = 0;
 const NON_EMPTY_GROUP: i16 = 68;
 const GROUP_ID_NOT_FOUND: i16 = 69;
 
-/// Not asked for.
+/// The value when authorized operations were not requested.
 const NO_OPERATIONS: i32 = i32::MIN;
-/// What Kafka 4.4.0 tells without an authorizer.
+/// The value that Kafka 4.4.0 returns without an authorizer.
 const ALL_OPERATIONS: i32 = 3400;
 
 async fn describe(
@@ -42,7 +42,7 @@ async fn describe(
     answer.groups
 }
 
-/// A group `stable` with a member, a group `empty` with an offset.
+/// Creates the group `stable` with one member and the group `empty` with one committed offset.
 async fn two_groups() -> (Session, Member) {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;

@@ -1,4 +1,4 @@
-//! `highwater group` and the metrics of groups, as an operator meets them.
+//! The `highwater group` command and the consumer group metrics.
 
 use bytes::Bytes;
 use highwater::cli::CommandError;
@@ -14,13 +14,14 @@ use crate::consumer::Consumer;
 use crate::member::Member;
 use crate::operator::{self, fields, value};
 
-/// What the records of the tests are older than.
+/// The age of the records in these tests.
 const AGE_MS: i64 = 90_000;
 
-/// ConsumerProtocolAssignment of version 0: orders 0 and 1.
+/// A version 0 `ConsumerProtocolAssignment` of partitions 0 and 1 of `orders`.
 const BOTH: &[u8] = b"\0\0\0\0\0\x01\0\x06orders\0\0\0\x02\0\0\0\0\0\0\0\x01\xff\xff\xff\xff";
 
-/// A broker with the topic `orders`: records 0 to 9 in partition 0, 0 to 2 in partition 1, all of them 90 seconds old.
+/// A broker with the topic `orders`: offsets 0 to 9 in partition 0 and 0 to 2 in partition 1, all
+/// 90 seconds old.
 struct Shop {
     broker: TestBroker,
     client: Client,
@@ -49,7 +50,7 @@ impl Shop {
         Self { broker, client }
     }
 
-    /// As a consumer without a group's membership does.
+    /// Commits offsets as a consumer that is not a group member.
     async fn commit(&mut self, group: &str, offsets: &[(i32, i64)]) {
         let entry = |(index, offset): &(i32, i64)| CommittedOffset {
             topic: "orders".to_owned(),
@@ -85,7 +86,7 @@ fn records(count: usize) -> Bytes {
     Bytes::from(builder.build().unwrap())
 }
 
-/// True for 90 to 99 seconds.
+/// Whether a formatted duration is between 90 and 99 seconds.
 fn is_the_age(spoken: &str) -> bool {
     spoken.starts_with("1m3") && spoken.ends_with('s')
 }

@@ -38,7 +38,7 @@ const GROUP_ID_NOT_FOUND: i16 = 69;
 const GROUP_SUBSCRIBED_TO_TOPIC: i16 = 86;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
-/// How a test names a topic: by its name, or where the version wants it by its id.
+/// A topic's name and id; the request version determines which one is sent.
 #[derive(Clone, Copy)]
 struct Topic {
     name: &'static str,
@@ -57,7 +57,7 @@ impl Topic {
     }
 }
 
-/// A commit of a consumer that is no member.
+/// Builds an OffsetCommit request from a consumer that is not a group member.
 fn commit(group: &str, topics: &[(Topic, &[(i32, i64)])]) -> OffsetCommitRequest {
     let partition = |&(index, offset): &(i32, i64)| {
         OffsetCommitRequestPartition::default()
@@ -76,13 +76,14 @@ fn commit(group: &str, topics: &[(Topic, &[(i32, i64)])]) -> OffsetCommitRequest
         .with_topics(topics.iter().map(topic).collect())
 }
 
-/// Makes `group` one that has an offset and no members.
+/// Commits one offset, which creates `group` without members.
 pub(crate) async fn commit_one(session: &mut Session, group: &str, topic: &'static str) {
     let asked = commit(group, &[(Topic { name: topic, id: [0; 16] }, &[(0, 1)])]);
     assert_eq!(committed(session, 9, asked).await, [(0, NONE)]);
 }
 
-/// Partition and error of each answer, in order; topics must be named as they were asked.
+/// Sends a commit and returns the index and error of each partition, in order. Asserts that the
+/// response identifies topics as the request did.
 async fn committed(
     session: &mut Session,
     version: i16,
@@ -96,7 +97,7 @@ async fn committed(
         crate::peer::encoded(&asked, version)
     };
     let answer = session.peer.ask(api(OFFSET_COMMIT), version, &body).await;
-    let answer: OffsetCommitResponse = decode(answer.expect("an answer"), version);
+    let answer: OffsetCommitResponse = decode(answer.expect("a response"), version);
     for (asked, told) in asked.topics.iter().zip(&answer.topics) {
         if by_id {
             assert_eq!(told.topic_id, asked.topic_id);
@@ -110,14 +111,15 @@ async fn committed(
 
 fn decode<M: Decodable>(mut body: bytes::Bytes, version: i16) -> M {
     let message = M::decode(&mut body, version).expect("decodes");
-    assert!(body.is_empty(), "v{version}: bytes are left");
+    assert!(body.is_empty(), "v{version}: trailing bytes");
     message
 }
 
-/// What a fetch tells: error of the group, and of each partition index, offset, epoch, metadata, error.
+/// An OffsetFetch result: the group error and, per partition, the index, offset, leader epoch,
+/// metadata and error.
 type Told = (i16, Vec<(i32, i64, i32, String, i16)>);
 
-/// Asks for one group; `None` for all its topics.
+/// Fetches the offsets of one group; `None` selects all its topics.
 async fn fetched(
     session: &mut Session,
     version: i16,
@@ -131,7 +133,7 @@ async fn fetched(
         crate::peer::encoded(&request, version)
     };
     let answer = session.peer.ask(api(OFFSET_FETCH), version, &body).await;
-    let answer: OffsetFetchResponse = decode(answer.expect("an answer"), version);
+    let answer: OffsetFetchResponse = decode(answer.expect("a response"), version);
     if version >= 8 {
         assert_eq!(answer.groups.len(), 1);
         assert_eq!(answer.groups[0].group_id.as_str(), group);
@@ -235,7 +237,7 @@ async fn null_topics_are_all_that_the_group_has_from_version_2() {
         let (error, nothing) = fetched(&mut session, version, "nobody", None).await;
         assert_eq!((error, nothing.len()), (NONE, 0), "v{version}");
     }
-    // Version 1 knows no null there: Kafka closes the connection.
+    // The topic list is not nullable in version 1, so Kafka closes the connection.
     let asked = fetch(1, "g", None);
     let body = crate::peer::encoded(&asked, 2);
     assert!(session.peer.ask(api(OFFSET_FETCH), 1, &body).await.is_none());
@@ -253,7 +255,8 @@ async fn groups_topics_and_partitions_without_offsets_are_no_errors_to_a_fetch()
         let none = |index, error| (index, -1, -1, String::new(), error);
         let mut expected = vec![none(3, NONE), none(0, NONE), none(77, NONE)];
         if version >= TOPIC_IDS_FROM {
-            // An id that there is not cannot be told by name, so it is an error, and comes last.
+            // An unknown topic id cannot be resolved to a name, so it is an error and is listed
+            // last.
             expected.rotate_left(1);
             expected[2].4 = UNKNOWN_TOPIC_ID;
         }
@@ -292,7 +295,7 @@ async fn what_does_not_exist_is_refused_at_its_place_and_the_rest_committed() {
         let offsets: Vec<_> = partitions.iter().map(|partition| partition.1).collect();
         assert_eq!(offsets, [10, 11], "v{version}");
 
-        // Where nothing exists, not even the group is looked at.
+        // If no partition exists, the group and member are not validated.
         let asked = commit(&group, &[(MISSING, &[(0, 1)])]).with_member_id(text("nobody"));
         assert_eq!(committed(&mut session, version, asked).await, [(0, unknown)], "v{version}");
     }
@@ -350,7 +353,7 @@ async fn several_groups_are_answered_in_the_order_of_the_request() {
             crate::peer::encoded(&asked, version)
         };
         let answer = session.peer.ask(api(OFFSET_FETCH), version, &body).await;
-        let answer: OffsetFetchResponse = decode(answer.expect("an answer"), version);
+        let answer: OffsetFetchResponse = decode(answer.expect("a response"), version);
         let named: Vec<_> = answer.groups.iter().map(|group| group.group_id.to_string()).collect();
         assert_eq!(named, names, "v{version}");
         let offsets: Vec<i64> = answer.groups.iter().map(|group| told(group).1[0].1).collect();
@@ -395,7 +398,7 @@ async fn offsets_are_deleted_one_by_one() {
     let (_, left) = fetched(&mut session, 9, "g", None).await;
     assert_eq!(left, [(1, 2, -1, "note".to_owned(), NONE)]);
     assert_eq!(deleted(&mut session, "", &[("t", &[0])]).await, (INVALID_GROUP_ID, vec![]));
-    // An error of the group tells nothing of its partitions.
+    // A response with a group error lists no partitions.
     let nobodys = deleted(&mut session, "nobodys", &[("missing", &[0]), ("t", &[0])]).await;
     assert_eq!(nobodys, (GROUP_ID_NOT_FOUND, vec![]));
     session.broker.stop().await;

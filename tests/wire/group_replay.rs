@@ -1,9 +1,9 @@
-//! What members of groups sent to Kafka, sent to us: we answer, byte for byte, what Kafka answered.
+//! Replays the requests that group members sent to Kafka. The responses must match Kafka's byte for
+//! byte.
 //!
-//! The captures of a client are sorted by API, so they are put in the order in which a member lives: join, sync, fetch, heartbeat,
-//! commit, fetch again, leave.
-//! Ids are made by the broker, so those of Kafka are put in the place of ours wherever one was told: member ids, which both
-//! make of the client id and a UUID, and topic ids. The port is that of the coordinator.
+//! A client's captures are sorted by API, so they are reordered to follow a member's lifecycle:
+//! join, sync, fetch offsets, heartbeat, commit, fetch offsets again, leave. Kafka's member ids and
+//! topic ids are translated to those generated here, and so is the coordinator's port.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,8 @@ const FIND_COORDINATOR: i16 = 10;
 const JOIN_GROUP: i16 = 11;
 const LIST_GROUPS: i16 = 16;
 
-/// OffsetCommit to DescribeGroups. A list of groups would tell what other clients left behind, and of the commits of sarama
-/// the captures hold the first ones only.
+/// Selects OffsetCommit (8) to DescribeGroups (15). ListGroups would include the groups of other
+/// clients, and only sarama's first commits were captured.
 fn is_compared(capture: &Capture) -> bool {
     let api = Api::find(capture.key);
     (8..LIST_GROUPS).contains(&capture.key)
@@ -32,7 +32,7 @@ fn is_compared(capture: &Capture) -> bool {
         && !(capture.key == OFFSET_FETCH && capture.client == "sarama" && tells_an_offset(capture))
 }
 
-/// The place of a request in the life of a member.
+/// The position of a request in a member's lifecycle.
 fn order(capture: &Capture) -> usize {
     const LIFE: [i16; 8] = [10, 11, 14, 9, 12, 8, 13, 15];
     if capture.key == OFFSET_FETCH && tells_an_offset(capture) {
@@ -42,7 +42,7 @@ fn order(capture: &Capture) -> usize {
 }
 
 fn tells_an_offset(capture: &Capture) -> bool {
-    let mut body = body(capture, capture.response.as_ref().expect("an answer"));
+    let mut body = body(capture, capture.response.as_ref().expect("a response"));
     let answer = OffsetFetchResponse::decode(&mut body, capture.version).expect("decodes");
     let alone = answer.topics.iter().flat_map(|topic| &topic.partitions);
     let groups = answer.groups.iter().flat_map(|group| &group.topics);
@@ -50,13 +50,13 @@ fn tells_an_offset(capture: &Capture) -> bool {
     alone.map(|p| p.committed_offset).chain(several.map(|p| p.committed_offset)).any(|o| o >= 0)
 }
 
-/// The body of an answer of Kafka.
+/// Strips the header from a response frame.
 fn body(capture: &Capture, frame: &Bytes) -> Bytes {
-    let api = Api::find(capture.key).expect("served");
+    let api = Api::find(capture.key).expect("a supported API");
     frame.slice(4 + usize::from(api.has_tagged_response_header(capture.version))..)
 }
 
-/// Topics with ids that the client was told of.
+/// Returns the names and ids of the topics in the client's Metadata responses.
 fn topics(captures: &[Capture]) -> Vec<(String, [u8; 16])> {
     let mut topics = Vec::new();
     for capture in captures.iter().filter(|c| c.key == METADATA) {
@@ -92,7 +92,7 @@ async fn replay(captures: &[Capture]) -> BTreeSet<(i16, i16)> {
         let mut peer = Peer::connect(session.broker.address).await;
         peer.send_frame(&translation.to_ours(&capture.request)).await;
         let answer = peer.frame().await.unwrap_or_else(|| panic!("{what}: closed"));
-        let theirs = capture.response.clone().expect("an answer");
+        let theirs = capture.response.clone().expect("a response");
         match capture.key {
             FIND_COORDINATOR => {
                 let at = theirs.windows(4).position(|four| four == PORT_OF_KAFKA).expect("a port");
@@ -114,7 +114,7 @@ async fn replay(captures: &[Capture]) -> BTreeSet<(i16, i16)> {
 
 const PORT_OF_KAFKA: [u8; 4] = 19_392_i32.to_be_bytes();
 
-/// The member id that each has given.
+/// Maps the member id that Kafka assigned to the one assigned here.
 fn learn(translation: &mut Translation, capture: &Capture, theirs: &Bytes, ours: &Bytes) {
     let id = |frame: &Bytes| {
         let mut body = body(capture, frame);
@@ -127,7 +127,8 @@ fn learn(translation: &mut Translation, capture: &Capture, theirs: &Bytes, ours:
 #[tokio::test(flavor = "multi_thread")]
 async fn members_of_groups_are_answered_as_kafka_answers_them() {
     let mut compared = BTreeSet::new();
-    // The others were in several groups or joined one more than once, of which the captures hold a part.
+    // The other clients joined several groups, or one group repeatedly, and were only partly
+    // captured.
     for client in
         ["aiokafka", "franz-go", "kafkajs", "platformatic-kafka", "sarama", "segmentio-kafka-go"]
     {

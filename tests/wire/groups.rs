@@ -1,5 +1,5 @@
-//! Groups of the classic protocol: FindCoordinator (10), JoinGroup (11), Heartbeat (12), LeaveGroup (13), SyncGroup (14), in
-//! every version.
+//! Classic protocol groups: every version of FindCoordinator (10), JoinGroup (11), Heartbeat (12),
+//! LeaveGroup (13) and SyncGroup (14).
 
 use kafka_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse,
@@ -56,7 +56,8 @@ async fn there_is_no_coordinator_of_unknown_things() {
 
 type Node = (i16, i32, String, i32);
 
-/// Each key with error, node id, host and port; before version 4 for the first key alone.
+/// Returns each key with its error, node id, host and port. Versions before 4 look up only the
+/// first key.
 async fn find(
     session: &mut Session,
     version: i16,
@@ -75,7 +76,7 @@ async fn find(
     let answer: FindCoordinatorResponse = session.call(FIND_COORDINATOR, version, &asked).await;
     if version < 4 {
         let message = answer.error_message.as_deref();
-        // Kafka names success, from version 1.
+        // From version 1, Kafka sets the error message "NONE" on success.
         assert!(version < 1 || answer.error_code != NONE || message == Some("NONE"), "{message:?}");
         let node = (answer.error_code, answer.node_id.0, answer.host.to_string(), answer.port);
         return vec![(keys[0].to_owned(), node)];
@@ -118,7 +119,7 @@ async fn two_members(broker: &TestBroker, version: i16) {
     first.join().await;
     let (led, followed) = (first.joined().await, second.joined().await);
     assert_eq!((led.generation_id, followed.generation_id), (2, 2), "v{version}");
-    assert_eq!((led.members.len(), followed.members.len()), (2, 0), "the leader alone is told");
+    assert_eq!((led.members.len(), followed.members.len()), (2, 0), "only the leader gets members");
     assert_eq!(followed.leader, first.id, "v{version}");
     let (one, other) = (first.id.clone(), second.id.clone());
     let assignments: [(_, &'static [u8]); 2] = [(&one, b"one"), (&other, b"other")];
@@ -191,7 +192,7 @@ async fn a_join_that_cannot_be_is_refused_with_kafkas_code_in_every_version() {
             let answer = join(&mut session, version, &asked).await;
             assert_eq!(answer.error_code, error, "v{version} {asked:?}");
             assert_eq!(answer.generation_id, -1, "v{version}");
-            // Null came into the protocol with version 7.
+            // The protocol name is nullable from version 7.
             let protocol = (version < 7).then_some("");
             assert_eq!(answer.protocol_name.as_deref(), protocol, "v{version} {asked:?}");
             assert!(answer.members.is_empty());
@@ -238,7 +239,7 @@ async fn a_sync_of_version_5_names_its_protocol() {
     let neither = SyncGroupRequest::default().with_group_id(text("g").into());
     let only_type = neither.clone().with_protocol_type(Some(text("consumer")));
     let only_name = neither.clone().with_protocol_name(Some(text("range")));
-    // The missing protocol counts before the missing group.
+    // The missing protocol is reported before the invalid group id.
     let no_group = neither.clone().with_group_id(text("").into());
     for asked in [neither, only_type, only_name, no_group] {
         let answer: SyncGroupResponse = session.call(SYNC_GROUP, 5, &asked).await;

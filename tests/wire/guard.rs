@@ -1,5 +1,5 @@
-//! The guard lets through what Kafka's clients send, and nothing that would make the generated decoder reserve memory for
-//! elements that are not there.
+//! The request guard accepts what Kafka clients send, and rejects anything that would make the
+//! generated decoder allocate memory for elements that are not in the request.
 
 use bytes::Bytes;
 use highwater::kafka::api_table::{Api, Body};
@@ -11,7 +11,8 @@ use highwater::kafka::wire::Malformed;
 use crate::synthetic::{self, versions};
 use crate::{captures, messages};
 
-/// What stands before the decoder of an API: the guard, or the reader of its own.
+/// Validates a body as the broker does before decoding it: with the guard, or with the API's
+/// specialized parser.
 fn admit(api: &Api, version: i16, body: Bytes) -> Result<(), Malformed> {
     match api.body {
         Body::Guarded(fields) => {
@@ -39,13 +40,13 @@ fn every_request_that_a_real_client_sent_passes_and_decodes() {
         let body = body_of(api, capture.version, &capture.request);
         assert_eq!(admit(api, capture.version, body.clone()), Ok(()), "{what}");
         let decoded = messages::request(capture.key, capture.version, body.clone()).expect(&what);
-        // librdkafka 2.16 leaves bytes behind its Metadata v13, which Kafka ignores.
+        // librdkafka 2.16 sends trailing bytes after Metadata v13, which Kafka ignores.
         let left = if capture.client == "librdkafka" && api.name == "Metadata" { 3 } else { 0 };
         assert!(decoded.rest <= left, "{what}: {} bytes left", decoded.rest);
         assert_eq!(decoded.encoded, body[..body.len() - decoded.rest], "{what}");
         passed += 1;
     }
-    assert!(passed > 200, "only {passed} captures are of a version served");
+    assert!(passed > 200, "only {passed} captures have a supported version");
 }
 
 #[test]
@@ -82,7 +83,11 @@ fn a_body_cut_anywhere_is_refused() {
         let body = synthetic::body(api, version);
         for len in 0..body.len() {
             let cut = body.slice(..len);
-            assert!(admit(api, version, cut).is_err(), "{} v{version} cut to {len}", api.name);
+            assert!(
+                admit(api, version, cut).is_err(),
+                "{} v{version} truncated to {len}",
+                api.name
+            );
         }
     }
 }
@@ -97,7 +102,7 @@ fn bytes_behind_a_body_are_ignored_as_in_kafka() {
 
 #[test]
 fn the_number_of_elements_in_a_request_is_bounded() {
-    let metadata = Api::find(3).expect("Metadata is served");
+    let metadata = Api::find(3).expect("Metadata is supported");
     let body_with = |count: usize| {
         let mut body = (count as i32).to_be_bytes().to_vec();
         body.resize(4 + 2 * count, 0);
@@ -110,7 +115,7 @@ fn the_number_of_elements_in_a_request_is_bounded() {
 
 #[test]
 fn tags_count_as_elements() {
-    // ApiVersions v3 with two empty names and as many tags as bytes allow.
+    // ApiVersions v3 with two empty names and one tagged field more than the limit.
     let tags = ELEMENTS_MAX as u32 + 1;
     let mut body = vec![1, 1];
     let mut count = tags;
@@ -120,7 +125,7 @@ fn tags_count_as_elements() {
     }
     body.push(count as u8);
     body.resize(body.len() + 2 * tags as usize, 0);
-    let api = Api::find(18).expect("ApiVersions is served");
+    let api = Api::find(18).expect("ApiVersions is supported");
     let limit = Malformed::TooManyElements { limit: ELEMENTS_MAX };
     assert_eq!(admit(api, 3, body.into()), Err(limit));
 }

@@ -1,8 +1,10 @@
-//! Group requests that no client should send, asked of Apache Kafka 4.4.0 (`tests/golden/refusals/Capture.java`) and of us: the same
-//! answers, field by field, and what groups look like afterwards is the same too.
+//! Replays invalid group requests recorded against Apache Kafka 4.4.0
+//! (`tests/golden/refusals/Capture.java`). The responses and the resulting group state must match
+//! field by field.
 //!
-//! Every field out of its range, ids of other groups, of members that are gone and of nobody, in every state that a group of
-//! either protocol can be in; members of one protocol that call the APIs of the other; foreign bytes in subscriptions.
+//! The recording covers out-of-range fields and member ids that are foreign, expired or unknown, in
+//! every state of both group protocols. It also has members that use the other protocol's APIs, and
+//! malformed subscriptions.
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -16,19 +18,19 @@ use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 
 const STEPS: &[u8] = include_bytes!("../golden/refusals/steps.jsonl.gz");
 
-/// What the recorded Kafka was started with, as far as it shows.
+/// The settings of the recorded Kafka that are visible in its responses.
 const SETTINGS: [(&str, &str); 6] = [
     ("node.id", "0"),
     ("auto.create.topics.enable", "false"),
     ("offsets.topic.num.partitions", "1"),
     ("group.consumer.min.assignment.interval.ms", "0"),
     ("group.consumer.assignment.interval.ms", "0"),
-    // It does not show: six thousand requests must be asked before sessions of 45 seconds run out.
+    // Not a Kafka setting: 6,000 requests must complete before the 45-second sessions expire.
     ("highwater.durability", "os"),
 ];
 
-/// Kafka has made the group when it looks at the first JoinGroup, and keeps it, empty, if it then refuses that. Here a join
-/// that is refused leaves nothing: the group is not there.
+/// Steps that differ deliberately. Kafka creates a group on the first JoinGroup and keeps it,
+/// empty, even if it rejects the request. Highwater does not create the group.
 const LEFT_BY_REFUSED_JOINS: [&str; 2] =
     ["a join that was refused leaves no group", "groups of joins that were refused"];
 
@@ -38,14 +40,14 @@ const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 const UNKNOWN_MEMBER_ID: i16 = 25;
 const GROUP_ID_NOT_FOUND: i16 = 69;
 
-/// What happens on a connection.
+/// How a step is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
-    /// A request and its answer.
+    /// Send the request and wait for the response.
     Ask,
-    /// A request on a connection of its own, whose answer nobody waits for.
+    /// Send the request on a new connection without waiting for the response.
     Send,
-    /// A request that is repeated until it is answered so.
+    /// Repeat the request until it gets the recorded response.
     Until,
 }
 
@@ -106,7 +108,7 @@ async fn requests_of_groups_that_no_client_should_send_are_answered_as_kafka_ans
     assert_no_step_differs(&differences);
 }
 
-/// Ids that an answer tells: of topics, and of members that the broker has named.
+/// Maps the topic ids and broker-generated member ids in Kafka's response to ours.
 fn learn(ids: &mut Translation, step: &Step, ours: &Bytes) {
     for (theirs, ours) in told(step, step.theirs()).iter().zip(told(step, ours)) {
         if !theirs.is_empty() && !ours.is_empty() {
@@ -132,7 +134,8 @@ fn told(step: &Step, answer: &Bytes) -> Vec<Vec<u8>> {
     }
 }
 
-/// An answer as text, without what may differ: the order of elements that are in no order, words for people.
+/// Formats a response without the parts that may differ: the order of unordered elements, and error
+/// message texts.
 fn comparable(key: i16, version: i16, body: Bytes) -> String {
     match key {
         8 => format!("{:#?}", committed(decoded(version, &body))),
@@ -225,15 +228,15 @@ fn configs(mut answer: DescribeConfigsResponse) -> DescribeConfigsResponse {
     answer
 }
 
-/// The words of a refusal are for people; that there are some is compared.
+/// Only the presence of an error message is compared.
 fn heard(mut answer: ConsumerGroupHeartbeatResponse) -> ConsumerGroupHeartbeatResponse {
     answer.error_message = answer.error_message.map(|_| words());
     answer
 }
 
-/// A heartbeat of the new protocol for a group that is a classic one: Kafka's GROUP_ID_NOT_FOUND is the end of its own client. Here
-/// a member that is no longer one hears UNKNOWN_MEMBER_ID, and joins again. In `simple` groups, which have offsets only, nobody was
-/// a member.
+/// Whether the step is a ConsumerGroupHeartbeat for a classic group. Kafka returns
+/// GROUP_ID_NOT_FOUND, which is fatal for its own client. Highwater returns UNKNOWN_MEMBER_ID, so
+/// that a former member rejoins. The `simple` groups only have offsets and never had members.
 fn finds_a_classic_group(step: &Step, theirs: &Bytes) -> bool {
     if step.key != CONSUMER_GROUP_HEARTBEAT {
         return false;
@@ -250,7 +253,7 @@ fn words() -> StrBytes {
     StrBytes::from_static_str("words")
 }
 
-/// Of an answer, or of its first group.
+/// The error code of a response, or of its first group.
 fn first_error(step: &Step, answer: &Bytes) -> i16 {
     match step.key {
         15 => decoded::<DescribeGroupsResponse>(step.version, answer).groups[0].error_code,

@@ -1,4 +1,4 @@
-//! What readers of both isolation levels are given of transactions that were aborted or are open.
+//! What consumers at each isolation level see of aborted and open transactions.
 
 use highwater::log::scan::scan;
 use highwater::types::Timestamp;
@@ -17,7 +17,7 @@ use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
-/// A transaction that writes `count` records to `t-0`.
+/// Begins a transaction and writes `count` records to `t-0`.
 async fn open(session: &mut Session, name: &str, count: usize) -> Producer {
     let producer = Producer::begin(session, name, 60_000).await;
     let add = producer.add("t", 0);
@@ -55,7 +55,8 @@ async fn latest(session: &mut Session, isolation_level: i8) -> i64 {
     answer.topics[0].partitions[0].offset
 }
 
-/// Records of clients, markers and, where they are told, what was aborted: of everything that may be read.
+/// Reads to the end and returns the number of data records, the number of markers, and the aborted
+/// transactions if any were listed.
 async fn read(session: &mut Session, isolation_level: i8) -> (i32, i32, Option<Vec<(i64, i64)>>) {
     let (mut data, mut markers, mut from) = (0, 0, 0);
     let mut aborted: Option<Vec<(i64, i64)>> = None;
@@ -65,7 +66,7 @@ async fn read(session: &mut Session, isolation_level: i8) -> (i32, i32, Option<V
         for one in fetched.aborted_transactions.into_iter().flatten() {
             let aborted = aborted.get_or_insert_default();
             let named = (one.producer_id.0, one.first_offset);
-            // An answer may end anywhere, so several may name it.
+            // A transaction may be listed in several responses.
             if !aborted.contains(&named) {
                 aborted.push(named);
             }
@@ -89,7 +90,7 @@ async fn read_uncommitted_is_shown_everything_and_read_committed_what_has_ended(
     let aborted = open(&mut session, "aborted", 3).await;
     let ended: EndTxnResponse = session.call(END_TXN, 3, &aborted.end(false)).await;
     assert_eq!(ended.error_code, 0);
-    // Whoever begins anew waits for the marker.
+    // InitProducerId waits until the abort marker is written.
     Producer::begin(&mut session, "aborted", 60_000).await;
     open(&mut session, "open", 2).await;
 

@@ -1,4 +1,5 @@
-//! Versions that the generated codec knows only in part: those that the product reads and writes through `codec::lift`.
+//! API versions newer than the generated codec, which the broker reads and writes through
+//! `codec::lift`.
 
 use bytes::Bytes;
 use highwater::kafka::Disconnect;
@@ -16,13 +17,13 @@ pub(crate) const WRITE_TXN_MARKERS: i16 = 27;
 pub(crate) const DESCRIBE_LOG_DIRS: i16 = 35;
 pub(crate) const DELETE_GROUPS: i16 = 42;
 
-/// Decodes the body of a request with fields that the generated message lacks; `None` for any other.
+/// Decodes a request that has fields unknown to the generated codec; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     ((key, version) == (API_VERSIONS, 5))
         .then(|| recode(body, AskedVersions::decode, AskedVersions::encode))
 }
 
-/// Decodes the body of an answer with such fields; `None` for any other.
+/// Decodes a response that has fields unknown to the generated codec; `None` for other responses.
 pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     match (key, version) {
         (DELETE_GROUPS, 3) => {
@@ -45,7 +46,7 @@ struct AskedVersions {
 }
 
 impl AskedVersions {
-    /// As the product reads it.
+    /// Decodes the request as the broker does.
     fn decode(body: Bytes) -> Result<Self, Disconnect> {
         let (known, mut new): (ApiVersionsRequest, _) = lift::body(body, 5, guard::API_VERSIONS)?;
         let cluster_id = new.next(|reader| Ok(reader.nullable_text()?.map(str::to_owned)))?;
@@ -58,7 +59,7 @@ impl AskedVersions {
         })
     }
 
-    /// Kafka's `ApiVersionsRequest.json`.
+    /// Follows Kafka's `ApiVersionsRequest.json`.
     fn encode(&self) -> Bytes {
         let mut out = Writer::new(64, true);
         out.text(Some(&self.name));
@@ -74,12 +75,12 @@ impl AskedVersions {
 #[derive(Debug)]
 pub(crate) struct DeletedGroups {
     throttle_ms: i32,
-    /// Name, error, message.
+    /// Group id, error code and error message.
     pub(crate) results: Vec<(String, i16, Option<String>)>,
 }
 
 impl DeletedGroups {
-    /// Kafka's `DeleteGroupsResponse.json`.
+    /// Follows Kafka's `DeleteGroupsResponse.json`.
     pub(crate) fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(body, true);
         let throttle_ms = reader.int32()?;
@@ -127,11 +128,11 @@ pub(crate) struct LogDir {
     is_cordoned: u8,
 }
 
-/// Index, size, lag, whether it is a copy that will take the place of the log.
+/// Partition index, size, offset lag, and whether it is a future log.
 type LogDirPartition = (i32, i64, i64, u8);
 
 impl LogDirs {
-    /// Kafka's `DescribeLogDirsResponse.json`.
+    /// Follows Kafka's `DescribeLogDirsResponse.json`.
     pub(crate) fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(body, true);
         let (throttle_ms, error) = (reader.int32()?, reader.int16()?);

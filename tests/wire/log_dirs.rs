@@ -1,4 +1,4 @@
-//! Log directories over the wire: AlterReplicaLogDirs moves partitions, DescribeLogDirs tells where they are.
+//! AlterReplicaLogDirs, DescribeLogDirs and the `highwater dirs` command.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
 const LOG_DIR_NOT_FOUND: i16 = 57;
 const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
 
-/// A broker with two log directories and topic `t`, whose partition was written to.
+/// Starts a broker with two log directories and one record in topic `t`.
 async fn started(directories: &DataDirectories) -> Session {
     let paths = directories.paths();
     let mut session = Session::start_with(|settings| {
@@ -56,7 +56,7 @@ fn move_to(path: &str, topic: &str, partitions: &[i32]) -> AlterReplicaLogDir {
     )
 }
 
-/// Topic, partition and error code of each answer.
+/// Sends AlterReplicaLogDirs and returns the topic, partition and error code of each result.
 async fn alter(
     session: &mut Session,
     version: i16,
@@ -74,7 +74,7 @@ async fn alter(
     codes
 }
 
-/// Directories that hold partition 0 of `t`, with size, lag and whether it is a copy.
+/// Returns the directory, size, offset lag and future flag of each log of `t-0`.
 async fn describe(session: &mut Session, version: i16) -> Vec<(String, i64, i64, bool)> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let answer: DescribeLogDirsResponse = session.call(DESCRIBE_LOG_DIRS, version, &request).await;
@@ -123,7 +123,7 @@ async fn a_partition_is_moved_and_described_where_it_is() {
             let after = describe(&mut session, version).await;
             assert_eq!(after, [(there.clone(), size, 0, false)], "version {version}");
         }
-        // It is there already.
+        // Moving a partition to its current directory succeeds.
         let dirs = vec![move_to(&there, "t", &[0])];
         assert_eq!(alter(&mut session, version, dirs).await, [("t".to_owned(), 0, NONE)]);
     }
@@ -155,12 +155,12 @@ async fn what_cannot_be_moved_is_answered_with_kafkas_codes() {
     session.broker.stop().await;
 }
 
-/// Kafka answers UNKNOWN_TOPIC_OR_PARTITION, and puts the partition there once it is created.
+/// Kafka returns UNKNOWN_TOPIC_OR_PARTITION but uses the directory once the partition is created.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_is_not_there_yet_goes_where_it_was_sent_beforehand() {
     let directories = DataDirectories::several(2);
     let mut session = started(&directories).await;
-    // `t` has one partition, so the next one would go to the other directory.
+    // This directory holds `t-0`, so by default the next partition would go to the other one.
     let here = describe(&mut session, 4).await[0].0.clone();
     for topic in ["later", "again"] {
         let codes = alter(&mut session, 2, vec![move_to(&here, topic, &[0])]).await;
@@ -175,7 +175,7 @@ async fn a_partition_that_is_not_there_yet_goes_where_it_was_sent_beforehand() {
     session.broker.stop().await;
 }
 
-/// Partition of `t` and replicas asked for, and the answer of Kafka's controller.
+/// The partition of `t`, the requested replicas, and the error code from Kafka's controller.
 const REASSIGNMENTS: [(i32, Option<&[i32]>, i16); 5] = [
     (0, Some(&[1]), NONE),
     (0, Some(&[2]), INVALID_REPLICA_ASSIGNMENT),
@@ -184,7 +184,8 @@ const REASSIGNMENTS: [(i32, Option<&[i32]>, i16); 5] = [
     (7, Some(&[1]), UNKNOWN_TOPIC_OR_PARTITION),
 ];
 
-/// `kafka-reassign-partitions.sh` asks for the replicas there are before it moves partitions between directories.
+/// `kafka-reassign-partitions.sh` reassigns to the current replicas before it moves partitions
+/// between directories.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reassignment_to_the_replicas_there_are_is_accepted_and_no_other() {
     let directories = DataDirectories::several(2);

@@ -1,4 +1,4 @@
-//! A member of a group of the classic protocol, over a connection of its own.
+//! A member of a classic protocol group, with its own connection.
 
 use std::net::SocketAddr;
 
@@ -25,10 +25,10 @@ const NONE: i16 = 0;
 const REBALANCE_IN_PROGRESS: i16 = 27;
 const MEMBER_ID_REQUIRED: i16 = 79;
 
-/// A request that waits for the other members.
+/// The correlation id of a JoinGroup request, whose response is read later.
 const PENDING_ID: i32 = 0x0707_0707;
 
-/// One member. Its requests have `version`, or the last version of an API that has fewer.
+/// A group member. It uses `version`, capped at the highest version of each API.
 pub(crate) struct Member {
     pub(crate) peer: Peer,
     pub(crate) version: i16,
@@ -36,7 +36,7 @@ pub(crate) struct Member {
     pub(crate) id: StrBytes,
     pub(crate) generation: i32,
     pub(crate) instance: Option<StrBytes>,
-    /// What it sends as its subscription.
+    /// The protocol metadata that it sends in JoinGroup.
     pub(crate) subscription: &'static [u8],
 }
 
@@ -70,7 +70,8 @@ impl Member {
         (api, self.version.min(*api.versions.end()))
     }
 
-    /// Asks to join and takes an id where the version wants one first; the answer comes with [`Member::joined`].
+    /// Sends JoinGroup, first obtaining a member id if the version requires that.
+    /// [`Member::await_join`] reads the response.
     pub(crate) async fn join(&mut self) {
         self.send_join().await;
         if self.version >= 4 && self.id.is_empty() && self.instance.is_none() {
@@ -95,14 +96,14 @@ impl Member {
 
     async fn join_answer(&mut self) -> JoinGroupResponse {
         let (api, version) = self.api(JOIN_GROUP);
-        let frame = self.peer.frame().await.expect("an answer");
+        let frame = self.peer.frame().await.expect("a response");
         let mut body = body_of(api, version, PENDING_ID, &frame);
         let answer = JoinGroupResponse::decode(&mut body, version).expect("decodes");
         assert!(body.is_empty());
         answer
     }
 
-    /// The answer to [`Member::join`].
+    /// Waits for the response to [`Member::join`] and adopts its member id and generation.
     pub(crate) async fn joined(&mut self) -> JoinGroupResponse {
         let answer = self.join_answer().await;
         assert_eq!(answer.error_code, NONE, "v{}", self.version);
@@ -111,7 +112,7 @@ impl Member {
         answer
     }
 
-    /// Syncs; only the leader has assignments to give.
+    /// Sends SyncGroup. Only the leader passes assignments.
     pub(crate) async fn sync(
         &mut self,
         assignments: &[(&StrBytes, &'static [u8])],
@@ -144,7 +145,7 @@ impl Member {
         answer.error_code
     }
 
-    /// Heartbeats, as members do, until one is answered that the group is joined anew.
+    /// Heartbeats until a response has REBALANCE_IN_PROGRESS.
     pub(crate) async fn hears_of_a_rebalance(&mut self) {
         loop {
             match self.heartbeat().await {
@@ -155,7 +156,7 @@ impl Member {
         }
     }
 
-    /// Leaves; the error of this member.
+    /// Sends LeaveGroup and returns the error code for this member.
     pub(crate) async fn leave(&mut self) -> i16 {
         let (_, version) = self.api(LEAVE_GROUP);
         let mut asked = LeaveGroupRequest::default().with_group_id(self.group.clone());

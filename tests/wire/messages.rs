@@ -1,4 +1,5 @@
-//! The generated codec by API key, and the product's own where the generated one knows too little.
+//! Decodes any message by API key, using the generated codec or, for versions that it lacks, the
+//! broker's own.
 
 use bytes::{Buf, Bytes, BytesMut};
 use highwater::kafka::codec::fetch::GENERATED_TO;
@@ -7,13 +8,13 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::{lifted, topic_ids, txn_markers, txn_offsets};
 
-/// A message that the generated decoder read.
+/// A decoded message.
 pub(crate) struct Decoded {
-    /// Bytes behind it.
+    /// The number of trailing bytes.
     pub(crate) rest: usize,
-    /// Encoded again.
+    /// The message, re-encoded.
     pub(crate) encoded: Bytes,
-    /// For people.
+    /// The `Debug` output, for assertion messages.
     pub(crate) text: String,
 }
 
@@ -27,8 +28,8 @@ fn recode<M: Decodable + Encodable + std::fmt::Debug>(
     Ok(Decoded { rest: body.remaining(), encoded: encoded.freeze(), text: format!("{message:?}") })
 }
 
-/// The version of the generated codec that has the layout of `version` in what clients send and get, but for what has a
-/// reader of its own here.
+/// Returns the generated codec's version with the same layout as `version`, apart from fields that
+/// these tests decode separately.
 pub(crate) fn generated(key: i16, version: i16) -> i16 {
     const FETCH: i16 = 1;
     match key {

@@ -1,5 +1,5 @@
-//! Versions that the generated codec lacks, or that few clients ask in: asked of Apache Kafka 4.4.0
-//! (`tests/golden/versions/Capture.java`) and of us, with the same answers.
+//! Replays requests recorded against Apache Kafka 4.4.0 (`tests/golden/versions/Capture.java`) in
+//! versions that the generated codec lacks or that few clients use. The responses must match.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -47,7 +47,7 @@ async fn new_versions_are_answered_as_kafka_answers_them() {
     assert_no_step_differs(&differences);
 }
 
-/// Ids of the cluster and of the topic.
+/// Maps Kafka's cluster id and topic id to ours.
 fn learn(ids: &mut Translation, step: &Step, ours: &Bytes) {
     let theirs = step.theirs();
     match step.key {
@@ -63,8 +63,8 @@ fn learn(ids: &mut Translation, step: &Step, ours: &Bytes) {
     }
 }
 
-/// An answer as text, without what may differ: addresses, which APIs and features there are, the order of groups (Kafka's is that
-/// of its hash tables). `None` if the step is there for what it does.
+/// Formats a response without the parts that may differ: addresses, the lists of APIs and features,
+/// and the order of groups (hash table order in Kafka). Returns `None` for setup steps.
 fn comparable(step: &Step, body: Bytes) -> Option<String> {
     let setting_up = [CREATE_TOPICS, DESCRIBE_CLUSTER, CONSUMER_GROUP_HEARTBEAT];
     if setting_up.contains(&step.key) || step.name.starts_with("make ") {
@@ -82,7 +82,7 @@ fn comparable(step: &Step, body: Bytes) -> Option<String> {
             let mut described = LogDirs::decode(&body).expect(&step.name);
             for dir in &mut described.dirs {
                 dir.path.clear();
-                // Of the disk.
+                // These depend on the disk.
                 assert!(dir.total_bytes >= dir.usable_bytes && dir.usable_bytes > 0);
                 (dir.total_bytes, dir.usable_bytes) = (0, 0);
             }

@@ -1,4 +1,5 @@
-//! ListOffsets (2), OffsetForLeaderEpoch (23), DeleteRecords (21): every version and every special value.
+//! ListOffsets (2), OffsetForLeaderEpoch (23), DeleteRecords (21): every version and every special
+//! value.
 
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -36,13 +37,13 @@ fn list(topic: &str, asked: &[(i32, i64)]) -> ListOffsetsRequest {
     ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
 }
 
-/// Error, offset and timestamp of each partition.
+/// The error code, offset and timestamp of each partition.
 fn listed(answer: &ListOffsetsResponse) -> Vec<(i16, i64, i64)> {
     let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|p| (p.error_code, p.offset, p.timestamp)).collect()
 }
 
-/// Topic `t` with four records of timestamp 0, the first of them deleted.
+/// Creates topic `t` with four records of timestamp 0 and deletes the first.
 async fn four_records() -> Session {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
@@ -71,8 +72,8 @@ async fn special_timestamps_mean_what_they_mean_to_kafka() {
         };
         assert_eq!(ask(LATEST).await, (NONE, 4, -1), "v{version}");
         assert_eq!(ask(EARLIEST).await, (NONE, 1, -1), "v{version}");
-        assert_eq!(ask(0).await, (NONE, 1, 0), "the first that is left, v{version}");
-        assert_eq!(ask(1).await, (NONE, -1, -1), "none so young, v{version}");
+        assert_eq!(ask(0).await, (NONE, 1, 0), "the first remaining record, v{version}");
+        assert_eq!(ask(1).await, (NONE, -1, -1), "no record is that recent, v{version}");
         let max = if version >= 7 { (NONE, 0, 0) } else { refused };
         let max_timestamp = ask(MAX_TIMESTAMP).await;
         assert_eq!((max_timestamp.0, max_timestamp.2), (max.0, max.2), "v{version}");
@@ -93,7 +94,7 @@ async fn unknown_and_repeated_partitions_are_refused_one_by_one() {
     assert_eq!(listed(&answer), [(NONE, 4, -1), (UNKNOWN_TOPIC_OR_PARTITION, -1, -1)]);
     let answer: ListOffsetsResponse =
         session.call(LIST_OFFSETS, 6, &list("t", &[(0, -1), (0, -2)])).await;
-    assert_eq!(listed(&answer), [(INVALID_REQUEST, -1, -1)], "answered once");
+    assert_eq!(listed(&answer), [(INVALID_REQUEST, -1, -1)], "a single result");
     session.broker.stop().await;
 }
 
@@ -134,7 +135,7 @@ async fn an_epoch_ends_where_the_log_ends_or_is_unknown() {
         assert_eq!(ask(epoch, epoch).await, (NONE, epoch, 4), "v{version}");
         assert_eq!(ask(-1, epoch + 1).await, (NONE, -1, -1), "v{version}");
         assert_eq!(ask(-1, -1).await, (NONE, -1, -1), "v{version}");
-        assert_eq!(ask(-1, -2).await, (NONE, -2, 1), "before the first there is, v{version}");
+        assert_eq!(ask(-1, -2).await, (NONE, -2, 1), "before the first epoch, v{version}");
         assert_eq!(ask(epoch + 1, epoch).await, (UNKNOWN_LEADER_EPOCH, -1, -1), "v{version}");
         assert_eq!(ask(-2, epoch).await, (FENCED_LEADER_EPOCH, -1, -1), "v{version}");
     }

@@ -1,4 +1,4 @@
-//! What an operator does: runs commands, looks at metrics.
+//! Helpers that run CLI commands against a broker and scrape its metrics.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -22,7 +22,7 @@ pub(crate) async fn run(broker: &TestBroker, words: &str) -> Result<String, Comm
     tokio::task::spawn_blocking(run).await.unwrap()
 }
 
-/// The metrics of a broker with an HTTP port.
+/// Scrapes `/metrics`. The broker must have an HTTP listener.
 pub(crate) async fn metrics(broker: &TestBroker) -> String {
     let address = broker.http_address().unwrap();
     tokio::task::spawn_blocking(move || get(address)).await.unwrap()
@@ -42,7 +42,7 @@ pub(crate) fn value(metrics: &str, series: &str) -> Option<f64> {
     line.map(|value| value.parse().unwrap())
 }
 
-/// Lines as fields.
+/// Splits each line into whitespace-separated fields.
 pub(crate) fn fields(text: &str) -> Vec<Vec<&str>> {
     text.lines().map(|line| line.split_whitespace().collect()).collect()
 }

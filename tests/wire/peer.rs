@@ -1,4 +1,4 @@
-//! The other end of a connection: sends what it is told to and reads frames.
+//! A raw client connection that sends arbitrary bytes and reads response frames.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,10 +10,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// A test that waits longer has failed. Long, because the machine may be busy; nothing waits for it to pass.
+/// Generous because the machine may be busy. Only a failing test waits this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A raw connection.
 pub(crate) struct Peer {
     pub(crate) stream: TcpStream,
 }
@@ -25,12 +24,12 @@ impl Peer {
         Self { stream }
     }
 
-    /// The port of this end, another one for each connection.
+    /// The local port, which is unique to this connection.
     pub(crate) fn local_port(&self) -> u16 {
         self.stream.local_addr().expect("an address").port()
     }
 
-    /// Sends bytes as they are. The broker may have closed the connection already.
+    /// Sends raw bytes. Errors are ignored because the broker may have closed the connection.
     pub(crate) async fn send(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
     }
@@ -42,10 +41,11 @@ impl Peer {
 
     /// The next frame, without its length; `None` once the broker has closed the connection.
     pub(crate) async fn frame(&mut self) -> Option<Bytes> {
-        timeout(PATIENCE, self.read_frame()).await.expect("an answer in time")
+        timeout(PATIENCE, self.read_frame()).await.expect("a response before the timeout")
     }
 
-    /// Sends a request and reads the body of its answer; `None` if the connection is closed instead.
+    /// Sends a request and returns the response body, or `None` if the broker closes the
+    /// connection.
     pub(crate) async fn ask(&mut self, api: &Api, version: i16, body: &[u8]) -> Option<Bytes> {
         const CORRELATION_ID: i32 = 0x0102_0304;
         self.send_frame(&request(api, version, CORRELATION_ID, body)).await;
@@ -56,7 +56,7 @@ impl Peer {
     /// Waits until the broker has closed the connection without sending anything.
     pub(crate) async fn closed(&mut self) {
         let frame = self.frame().await;
-        assert!(frame.is_none(), "an answer instead of an end: {frame:?}");
+        assert!(frame.is_none(), "expected a disconnect, got a response: {frame:?}");
     }
 
     async fn read_frame(&mut self) -> Option<Bytes> {
@@ -69,15 +69,15 @@ impl Peer {
 
 /// The API with this key.
 pub(crate) fn api(key: i16) -> &'static Api {
-    Api::find(key).expect("an API that is served")
+    Api::find(key).expect("a supported API")
 }
 
-/// `payload` with its length before it.
+/// Prefixes `payload` with its length.
 pub(crate) fn framed(payload: &[u8]) -> Vec<u8> {
     [&(payload.len() as i32).to_be_bytes()[..], payload].concat()
 }
 
-/// Header and body of a request of the client `test`.
+/// Encodes a request header with the client id `test`, followed by `body`.
 pub(crate) fn request(api: &Api, version: i16, correlation_id: i32, body: &[u8]) -> Vec<u8> {
     let mut frame = Vec::new();
     frame.put_i16(api.key);
@@ -91,7 +91,7 @@ pub(crate) fn request(api: &Api, version: i16, correlation_id: i32, body: &[u8])
     frame
 }
 
-/// The body of an answer, whose header must be the right one.
+/// Verifies the header of a response and returns its body.
 pub(crate) fn body_of(api: &Api, version: i16, correlation_id: i32, answer: &Bytes) -> Bytes {
     assert_eq!(answer[..4], correlation_id.to_be_bytes(), "{} v{version}", api.name);
     if api.has_tagged_response_header(version) {
@@ -101,9 +101,9 @@ pub(crate) fn body_of(api: &Api, version: i16, correlation_id: i32, answer: &Byt
     answer.slice(4..)
 }
 
-/// A message of the generated codec as bytes.
+/// Encodes a message with the generated codec.
 pub(crate) fn encoded(message: &impl Encodable, version: i16) -> Vec<u8> {
     let mut body = BytesMut::new();
-    message.encode(&mut body, version).expect("the generated encoder takes it");
+    message.encode(&mut body, version).expect("the generated encoder accepts the message");
     body.to_vec()
 }

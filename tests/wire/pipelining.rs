@@ -37,7 +37,7 @@ pub(crate) async fn create_topic_of(peer: &mut Peer, name: &str, partitions: i32
         .with_num_partitions(partitions)
         .with_replication_factor(1);
     let asked = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let body = peer.ask(api(CREATE_TOPICS), 5, &encoded(&asked, 5)).await.expect("an answer");
+    let body = peer.ask(api(CREATE_TOPICS), 5, &encoded(&asked, 5)).await.expect("a response");
     let answer = CreateTopicsResponse::decode(&mut body.clone(), 5).expect("decodes");
     assert_eq!(answer.topics[0].error_code, 0);
 }
@@ -55,15 +55,15 @@ fn produce(topic: &str, acks: i16, value: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_right_behind_api_versions_is_answered_behind_it() {
-    // kafka-python 2.0 sends both in one segment to find out what it speaks to.
+    // kafka-python 2.0 sends both in one TCP segment to probe the broker version.
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
     let versions = framed(&request(api(API_VERSIONS), 0, 1, &[]));
     let metadata = framed(&request(api(METADATA), 0, 2, &[0, 0, 0, 0]));
     peer.send(&[versions, metadata].concat()).await;
-    let first = peer.frame().await.expect("an answer");
+    let first = peer.frame().await.expect("a response");
     body_of(api(API_VERSIONS), 0, 1, &first);
-    let second = peer.frame().await.expect("an answer");
+    let second = peer.frame().await.expect("a response");
     let body = body_of(api(METADATA), 0, 2, &second);
     let answer = MetadataResponse::decode(&mut body.clone(), 0).expect("decodes");
     assert_eq!(answer.brokers.len(), 1);
@@ -85,7 +85,7 @@ async fn five_produce_requests_in_flight_take_effect_and_are_answered_in_order()
         peer.send(&requests).await;
         let mut offsets = Vec::new();
         for id in 0..5 {
-            let answer = peer.frame().await.expect("an answer");
+            let answer = peer.frame().await.expect("a response");
             let body = body_of(api(PRODUCE), 7, id, &answer);
             let answer = ProduceResponse::decode(&mut body.clone(), 7).expect("decodes");
             let partition = &answer.responses[0].partition_responses[0];
@@ -98,8 +98,8 @@ async fn five_produce_requests_in_flight_take_effect_and_are_answered_in_order()
     broker.stop().await;
 }
 
-/// Kafka begins with a request when the one before it is answered. A Java consumer that is told of records and then of an end before
-/// them has a lag below zero, until more records come.
+/// Kafka starts a request only after responding to the previous one. If a Java consumer receives
+/// records and then an end offset below them, it reports negative lag until more records arrive.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_end_told_behind_a_waiting_fetch_is_older_than_its_records() {
     let mut session = Session::start().await;
@@ -111,7 +111,7 @@ async fn no_end_told_behind_a_waiting_fetch_is_older_than_its_records() {
     }
     session.produce("t", 0, batch(&[b"a", b"b"])).await;
     let mut body = async |key, id| {
-        let answer = consumer.frame().await.expect("an answer");
+        let answer = consumer.frame().await.expect("a response");
         body_of(api(key), 4, id, &answer)
     };
     let fetched = FetchResponse::decode(&mut body(FETCH, 1).await, 4).expect("decodes");
@@ -124,7 +124,7 @@ async fn no_end_told_behind_a_waiting_fetch_is_older_than_its_records() {
     session.broker.stop().await;
 }
 
-/// In one segment: a fetch that waits for a first record, and questions for the end.
+/// Encodes a Fetch that waits for the first record, followed by two requests for the end offset.
 fn fetch_and_ends(topic: &str) -> Vec<u8> {
     let partitions = vec![FetchPartition::default().with_partition_max_bytes(1 << 20)];
     let fetched = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions);
@@ -157,7 +157,7 @@ async fn a_produce_request_without_acks_gets_no_answer() {
     let silent = framed(&request(api(PRODUCE), 7, 1, &produce("none", 0, b"x")));
     let metadata = framed(&request(api(METADATA), 0, 2, &[0, 0, 0, 0]));
     peer.send(&[silent, metadata].concat()).await;
-    let answer = peer.frame().await.expect("an answer");
+    let answer = peer.frame().await.expect("a response");
     body_of(api(METADATA), 0, 2, &answer);
     broker.stop().await;
 }
@@ -186,9 +186,9 @@ async fn more_requests_than_may_be_in_flight_are_all_answered_in_order() {
         writing
     });
     for id in 0..REQUESTS {
-        let length = tokio::io::AsyncReadExt::read_i32(&mut reading).await.expect("an answer");
+        let length = tokio::io::AsyncReadExt::read_i32(&mut reading).await.expect("a response");
         let mut answer = vec![0; length as usize];
-        tokio::io::AsyncReadExt::read_exact(&mut reading, &mut answer).await.expect("whole");
+        tokio::io::AsyncReadExt::read_exact(&mut reading, &mut answer).await.expect("a full frame");
         let body = body_of(api(PRODUCE), 7, id, &answer.into());
         let answer = ProduceResponse::decode(&mut body.clone(), 7).expect("decodes");
         let partition = &answer.responses[0].partition_responses[0];

@@ -1,4 +1,4 @@
-//! Produce (0): every version, every refusal.
+//! Produce (0): every version and every error.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater::config::{Codec, Validation};
@@ -31,7 +31,7 @@ const UNKNOWN_TOPIC_ID: i16 = 100;
 fn only(mut answer: ProduceResponse) -> PartitionProduceResponse {
     assert_eq!(answer.responses.len(), 1);
     let mut topic = answer.responses.remove(0);
-    assert_eq!(topic.partition_responses.len(), 1, "one answer for one partition");
+    assert_eq!(topic.partition_responses.len(), 1, "one result per partition");
     topic.partition_responses.remove(0)
 }
 
@@ -91,7 +91,7 @@ async fn an_error_has_its_own_code_and_no_offset() {
         let offsets = (answer.base_offset, answer.log_append_time_ms, answer.log_start_offset);
         assert_eq!(offsets, (-1, -1, -1), "case {number}");
     }
-    assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing of it was appended");
+    assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing was appended");
     session.broker.stop().await;
 }
 
@@ -125,7 +125,7 @@ async fn topics_without_partitions_are_not_answered_and_null_is_malformed() {
     let nothing = TopicProduceData::default().with_name(topic_name("empty"));
     request.topic_data.insert(0, nothing);
     assert_eq!(only(session.call(PRODUCE, 12, &request).await).error_code, NONE);
-    // No transactional id, acks=1, the time-out, and null in the place of the topics.
+    // A null transactional id, acks=1, a timeout, and a null topic array.
     for (version, body) in [
         (8, &[0xff, 0xff, 0, 1, 0, 0, 0x75, 0x30, 0xff, 0xff, 0xff, 0xff][..]),
         (9, &[0, 0, 1, 0, 0, 0x75, 0x30, 0, 0]),
@@ -288,7 +288,7 @@ async fn fast_validation_leaves_the_records_to_the_producer() {
         let mut damaged = BytesMut::from(&good[..]);
         damaged[HEADER_LEN] ^= 1;
         let produced = session.produce("t", 0, damaged.freeze()).await;
-        assert_eq!(produced.error_code, CORRUPT_MESSAGE, "{validation:?}: the checksum counts");
+        assert_eq!(produced.error_code, CORRUPT_MESSAGE, "{validation:?}: the CRC is verified");
         session.create("compacted", 1, &[("cleanup.policy", "compact")]).await;
         let produced = session.produce("compacted", 0, good.clone()).await;
         assert_eq!(produced.error_code, INVALID_RECORD, "{validation:?}: no key");

@@ -1,5 +1,5 @@
-//! Produce requests in which several things are wrong: what Apache Kafka 4.4.0 says of them, which looks at one thing after the
-//! other.
+//! Produce requests with several errors at once. The expected codes follow the order in which
+//! Apache Kafka 4.4.0 performs its checks.
 
 use bytes::{Bytes, BytesMut};
 use highwater::types::Timestamp;
@@ -25,7 +25,7 @@ const TRANSACTION_ABORTABLE: i16 = 120;
 const TRANSACTIONAL: u8 = 16;
 const NO_CODEC: u8 = 5;
 
-/// A batch of a producer, at the beginning of its sequence.
+/// Builds a producer's batch with sequence 0.
 fn of_producer(attributes: u8, id: i64, epoch: i16) -> Bytes {
     changed(&sent_by(&batch(&[b"a"]), id, epoch, 0), ATTRIBUTES, &[0, attributes])
 }
@@ -38,14 +38,14 @@ fn two_of(batch: &Bytes) -> Bytes {
     Bytes::from([&batch[..], &batch[..]].concat())
 }
 
-/// Its checksum is wrong.
+/// Returns `batch` with a wrong CRC.
 fn torn(batch: &Bytes) -> Bytes {
     let mut torn = BytesMut::from(&batch[..]);
     torn[CRC] ^= 1;
     torn.freeze()
 }
 
-/// A request for the first partitions of "t", of a transactional id or none.
+/// Builds a request with one batch for each of the first partitions of `t`.
 fn request_of(id: Option<&str>, batches: &[Bytes]) -> ProduceRequest {
     let mut request = produce_request("t", 0, Some(batches[0].clone()));
     let partitions = &mut request.topic_data[0].partition_data;
@@ -56,14 +56,17 @@ fn request_of(id: Option<&str>, batches: &[Bytes]) -> ProduceRequest {
     request.with_transactional_id(id.map(|id| TransactionalId(text(id))))
 }
 
-/// The code and the words for each partition.
-async fn told(session: &mut Session, request: &ProduceRequest) -> Vec<(i16, Option<String>)> {
+/// Sends the request and returns the error code and message of each partition.
+async fn produce_results(
+    session: &mut Session,
+    request: &ProduceRequest,
+) -> Vec<(i16, Option<String>)> {
     let answer: ProduceResponse = session.call(PRODUCE, 11, request).await;
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let told = partitions.map(|partition| {
+    let results = partitions.map(|partition| {
         (partition.error_code, partition.error_message.as_ref().map(|words| words.to_string()))
     });
-    told.collect()
+    results.collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,9 +92,9 @@ async fn partition_form_transaction_acks_and_internal_topics_are_looked_at_in_th
         let request = produce_request(topic, partition, Some(records))
             .with_acks(acks)
             .with_transactional_id(Some(TransactionalId(text("nobody has begun it"))));
-        assert_eq!(told(&mut session, &request).await, [(code, None)], "case {number}");
+        assert_eq!(produce_results(&mut session, &request).await, [(code, None)], "case {number}");
     }
-    assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing of it was appended");
+    assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing was appended");
     session.broker.stop().await;
 }
 
@@ -113,13 +116,13 @@ async fn what_is_no_batch_or_of_several_producers_fails_the_whole_request() {
     ];
     for (number, (id, batches, expected)) in cases.into_iter().enumerate() {
         let request = request_of(id, &batches.map(Bytes::clone));
-        assert_eq!(told(&mut session, &request).await, expected, "case {number}");
+        assert_eq!(produce_results(&mut session, &request).await, expected, "case {number}");
     }
     let several = request_of(Some("nobody"), &[transactional, another, good.clone()]);
-    for (code, words) in told(&mut session, &several).await {
+    for (code, words) in produce_results(&mut session, &several).await {
         assert_eq!((code, words.is_some()), (INVALID_PRODUCER_ID_MAPPING, true));
     }
-    assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing of it was appended");
+    assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing was appended");
     session.broker.stop().await;
 }
 
@@ -132,7 +135,7 @@ async fn a_partition_joins_its_transaction_before_acks_are_looked_at() {
     let answer: ProduceResponse = session.call(PRODUCE, 12, &request).await;
     assert_eq!(answer.responses[0].partition_responses[0].error_code, INVALID_REQUIRED_ACKS);
     let ended: EndTxnResponse = session.call(END_TXN, 4, &producer.end(false)).await;
-    assert_eq!(ended.error_code, NONE, "there is a transaction to be ended");
+    assert_eq!(ended.error_code, NONE, "the transaction was started");
     session.broker.stop().await;
 }
 
@@ -143,7 +146,7 @@ async fn a_newer_epoch_in_the_log_is_told_before_the_transaction_and_all_that_co
     let Producer { id, epoch, .. } = Producer::begin(&mut session, "x", 60_000).await;
     let good = of_producer(TRANSACTIONAL, id, epoch);
     assert_eq!(mark(&mut session, "t", (id, epoch + 1, 0)).await, NONE);
-    // In the second partition nobody has written.
+    // The second partition is empty.
     let cases = [
         (good.clone(), -1, INVALID_PRODUCER_EPOCH),
         (torn(&good), 1, INVALID_PRODUCER_EPOCH),
@@ -152,8 +155,9 @@ async fn a_newer_epoch_in_the_log_is_told_before_the_transaction_and_all_that_co
     ];
     for (number, (records, acks, code)) in cases.into_iter().enumerate() {
         let request = request_of(Some("x"), &[records, good.clone()]).with_acks(acks);
-        let told: Vec<i16> = told(&mut session, &request).await.iter().map(|told| told.0).collect();
-        assert_eq!(told, [code, TRANSACTION_ABORTABLE], "case {number}");
+        let codes: Vec<i16> =
+            produce_results(&mut session, &request).await.iter().map(|result| result.0).collect();
+        assert_eq!(codes, [code, TRANSACTION_ABORTABLE], "case {number}");
     }
     session.broker.stop().await;
 }
@@ -169,7 +173,7 @@ async fn a_producer_that_is_not_known_has_an_epoch_before_the_first() {
     session.broker.stop().await;
 }
 
-/// Kafka fails there, with another code.
+/// Kafka fails at the same check, but with a different error code.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_looks_at_the_codec_behind_the_checksum_and_tells_where_it_begins() {
     let mut session = Session::start().await;

@@ -1,4 +1,5 @@
-//! Fixed sequences of requests that were asked of Apache Kafka and are asked of us (`tests/golden/*/Capture.java`).
+//! Request sequences recorded against Apache Kafka (`tests/golden/*/Capture.java`), for replay
+//! against Highwater.
 
 use std::io::Read;
 
@@ -7,21 +8,21 @@ use flate2::read::GzDecoder;
 use kafka_protocol::protocol::Decodable;
 use serde_json::Value;
 
-/// One request and Kafka's answer, bodies only.
+/// The bodies of one request and of Kafka's response.
 pub(crate) struct Step {
     pub(crate) name: String,
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) request: Bytes,
-    /// `None` if nobody waited for it.
+    /// `None` if the recorder did not wait for a response.
     pub(crate) response: Option<Bytes>,
-    /// All that was recorded: there is more in some recordings.
+    /// The raw JSON line; some recordings have additional fields.
     pub(crate) line: Value,
 }
 
 impl Step {
     pub(crate) fn theirs(&self) -> &Bytes {
-        self.response.as_ref().unwrap_or_else(|| panic!("{}: Kafka has not answered", self.name))
+        self.response.as_ref().unwrap_or_else(|| panic!("{}: no recorded response", self.name))
     }
 }
 
@@ -40,7 +41,7 @@ fn step(line: Value) -> Step {
     }
 }
 
-/// The lines of a gzipped file of JSON lines.
+/// Parses a gzipped JSON Lines file.
 pub(crate) fn lines(packed: &[u8]) -> Vec<Value> {
     let mut lines = String::new();
     GzDecoder::new(packed).read_to_string(&mut lines).expect("gzip");
@@ -60,15 +61,15 @@ fn unhex(text: &str) -> Bytes {
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
-/// A body, of which nothing is left.
+/// Decodes a body, which must have no trailing bytes.
 pub(crate) fn decoded<M: Decodable>(version: i16, body: &Bytes) -> M {
     let mut body = body.clone();
     let message = M::decode(&mut body, version).expect("decodes");
-    assert!(body.is_empty(), "nothing behind the message");
+    assert!(body.is_empty(), "trailing bytes after the message");
     message
 }
 
-/// The step, and the lines that differ.
+/// Describes the step and the lines around the first difference.
 pub(crate) fn difference(step: &Step, theirs: &str, ours: &str) -> String {
     let (theirs, ours): (Vec<&str>, Vec<&str>) = (theirs.lines().collect(), ours.lines().collect());
     let same = theirs.iter().zip(&ours).take_while(|(a, b)| a == b).count();
@@ -76,7 +77,11 @@ pub(crate) fn difference(step: &Step, theirs: &str, ours: &str) -> String {
         lines[same.saturating_sub(8).min(lines.len())..(same + 8).min(lines.len())].join("\n")
     };
     let Step { name, key, version, .. } = step;
-    format!("{name} ({key} v{version}):\n  Kafka:\n{}\n  we:\n{}", around(&theirs), around(&ours))
+    format!(
+        "{name} ({key} v{version}):\n  Kafka:\n{}\n  Highwater:\n{}",
+        around(&theirs),
+        around(&ours)
+    )
 }
 
 #[track_caller]

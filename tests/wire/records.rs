@@ -1,8 +1,9 @@
-//! Record batches for tests, made field by field from Kafka's message format.
+//! Builds record batches field by field from Kafka's message format, independently of the broker's
+//! encoder.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Where fields of the header lie.
+/// Byte positions of batch header fields.
 pub(crate) const MAGIC: usize = 16;
 pub(crate) const CRC: usize = 17;
 pub(crate) const ATTRIBUTES: usize = 21;
@@ -41,7 +42,7 @@ pub(crate) fn batch(values: &[&[u8]]) -> Bytes {
     batch.freeze()
 }
 
-/// `batch` with header fields changed and the checksum made right again.
+/// Overwrites `batch` with `field` at position `at` and recomputes the CRC.
 pub(crate) fn changed(batch: &Bytes, at: usize, field: &[u8]) -> Bytes {
     let mut bytes = BytesMut::from(&batch[..]);
     bytes[at..at + field.len()].copy_from_slice(field);
@@ -50,7 +51,7 @@ pub(crate) fn changed(batch: &Bytes, at: usize, field: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// The fields of an idempotent producer: id, epoch, base sequence.
+/// Sets the producer id, producer epoch and base sequence of a batch.
 pub(crate) fn sent_by(batch: &Bytes, id: i64, epoch: i16, sequence: i32) -> Bytes {
     let mut fields = BytesMut::new();
     fields.put_i64(id);

@@ -1,4 +1,5 @@
-//! What real clients sent to Kafka, sent to us: each request is answered, in a layout that the client can read.
+//! Replays the requests that real clients sent to Kafka. Each must get a response that decodes in
+//! the requested version.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::peer::{Peer, body_of};
 
 const PRODUCE: i16 = 0;
 
-/// acks=0: there is no answer.
+/// Whether this is a Produce request with acks=0, which gets no response.
 fn is_silent(capture: &Capture, api: &Api) -> bool {
     let client_id_len = i16::from_be_bytes([capture.request[8], capture.request[9]]) as usize;
     let head = 10 + client_id_len + usize::from(api.is_flexible(capture.version));
@@ -43,7 +44,7 @@ async fn every_request_of_a_real_client_is_answered_in_a_layout_it_can_read() {
     }
     let unseen: Vec<_> =
         APIS.iter().filter(|api| !answered.contains(&api.key)).map(|api| api.name).collect();
-    // No client of the captures asks these.
+    // No captured client sends these.
     assert_eq!(unseen, ["OffsetForLeaderEpoch", "WriteTxnMarkers", "AlterReplicaLogDirs"]);
     broker.stop().await;
 }

@@ -1,4 +1,5 @@
-//! No request of any API takes memory beyond the budget, however it repeats or multiplies names.
+//! No request of any API uses memory beyond the budget, however many repeated or distinct names it
+//! contains.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater::kafka::api_table::{APIS, Api};
@@ -32,29 +33,31 @@ const DESCRIBE_GROUPS: i16 = 15;
 const CREATE_TOPICS: i16 = 19;
 const POLICY_VIOLATION: i16 = 44;
 
-/// DeleteTopics, DeleteGroups and OffsetDelete remove the state that the others are to find.
+/// OffsetDelete, DeleteGroups and DeleteTopics run last because they remove state that the other
+/// APIs need.
 const DELETING: [i16; 3] = [47, 42, 20];
 
 const BUDGET_BYTES: usize = 1 << 20;
 
-/// Elements that no API has the memory for, at the 80 bytes and more that one takes.
+/// An element count that exceeds the budget of every API, at 80 bytes or more per element.
 const TOO_WIDE: usize = 10_000;
 
 /// The name of a topic, a group and a transactional id with much state.
 const LARGE: &str = "large";
 
-/// How a generated request tries to multiply its size.
+/// How a generated request tries to amplify its memory use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trick {
-    /// Every element names the large state.
+    /// Every element refers to the large topic, group or transactional id.
     Repeats,
-    /// Every element names something else.
+    /// Every element has a different name.
     Distinct,
-    /// Distinct elements, under strings of 4,000 bytes.
+    /// Distinct elements, nested under names of 4,000 bytes.
     LongNames,
 }
 
-/// A body in which the array with number `wide` has `count` elements and every other has one.
+/// Generates a body in which the array at index `wide` has `count` elements and all others have
+/// one.
 struct Generator {
     out: BytesMut,
     version: i16,
@@ -66,7 +69,7 @@ struct Generator {
 }
 
 impl Generator {
-    /// `None` if the layout has no array with that number.
+    /// Returns `None` if the layout has no array at index `wide`.
     fn frame(api: &Api, version: i16, trick: Trick, wide: usize, count: usize) -> Option<Vec<u8>> {
         let (out, flexible) = (BytesMut::new(), api.is_flexible(version));
         let mut generator = Self { out, version, flexible, trick, wide, count, arrays: 0 };
@@ -75,7 +78,7 @@ impl Generator {
         exists.then(|| framed(&request(api, version, 1, &generator.out)))
     }
 
-    /// `element` is the number of the element of the wide array that the fields are in.
+    /// `element` is the index of the enclosing element of the wide array, if any.
     fn fields(&mut self, fields: &[Field], element: Option<usize>) {
         let version = self.version;
         for field in fields.iter().filter(|field| field.is_in(version)) {
@@ -89,7 +92,7 @@ impl Generator {
     fn value(&mut self, kind: &Kind, element: Option<usize>) {
         let number = element.filter(|_| self.trick != Trick::Repeats);
         match kind {
-            // With acks=1 a Produce is answered.
+            // Use 1 for 16-bit fields, so that Produce has acks=1 and gets a response.
             Kind::Fixed(2) => self.out.put_i16(1),
             Kind::Fixed(4) => self.out.put_i32(number.unwrap_or(0) as i32),
             Kind::Fixed(len) => self.out.put_bytes(0, *len),
@@ -138,7 +141,7 @@ impl Generator {
     }
 }
 
-/// Sends a frame and discards the response: whether there was one, and the peak of memory.
+/// Sends a frame and discards the response. Returns whether there was one, and the peak memory use.
 async fn peak_of(session: &Session, frame: &[u8]) -> (bool, usize) {
     let mut peer = Peer::connect(session.broker.address).await;
     let before = reset_peak();
@@ -168,7 +171,8 @@ async fn commit(session: &mut Session, group: &str, partitions: i32, metadata_by
 }
 
 async fn with_large_state(memory_bytes: usize) -> Session {
-    // Each shard at work takes some kilobytes, which would add up to much of so small a budget.
+    // Each active shard uses a few kilobytes, so the default count would take much of this small
+    // budget.
     let settings = [("offsets.topic.num.partitions", "2"), ("auto.create.topics.enable", "false")];
     let broker = TestBroker::start_from(given(&settings), |it| it.memory_bytes = memory_bytes);
     let mut session = Session::with(broker.await).await;
@@ -195,13 +199,13 @@ async fn no_request_of_any_api_takes_more_memory_than_the_budget() {
         {
             was_served |= try_arrays(&session, api, version, trick, &mut excesses).await;
         }
-        assert!(was_served, "{}: no generated request was answered", api.name);
+        assert!(was_served, "{}: no generated request got a response", api.name);
     }
     assert!(excesses.is_empty(), "{}", excesses.join("\n"));
     session.broker.stop().await;
 }
 
-/// Each array of the API in turn: far too wide, then narrower until the request is admitted.
+/// Tries each array of the API: first far too wide, then narrower until the request is admitted.
 async fn try_arrays(
     session: &Session,
     api: &Api,
@@ -219,7 +223,8 @@ async fn try_arrays(
                 return was_served;
             };
             let (is_answered, peak) = peak_of(session, &frame).await;
-            // The pools of decoded requests and of responses, and the frame's buffers.
+            // Allow for the pools of decoded requests and of responses, and for the frame's
+            // buffers.
             if peak > BUDGET_BYTES / 4 * 3 + 2 * frame.len() {
                 let name = api.name;
                 excesses.push(format!("{name} v{version} {trick:?} {wide}x{count}: {peak} bytes"));
@@ -301,7 +306,7 @@ async fn a_response_that_can_never_fit_is_refused_with_an_error_code() {
     session.broker.stop().await;
 }
 
-/// Java's decoder puts U+FFFD in the place of what is not UTF-8.
+/// Java's decoder replaces invalid UTF-8 with U+FFFD.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_that_is_not_utf8_is_served_with_replacement_characters() {
     use kafka_protocol::protocol::Decodable;
@@ -311,7 +316,7 @@ async fn a_name_that_is_not_utf8_is_served_with_replacement_characters() {
     let flexible: &[u8] = b"\x03\x06caf\xe9s\x02x\0\0";
     for (version, body) in [(0, classic), (5, flexible)] {
         let api = crate::peer::api(DESCRIBE_GROUPS);
-        let mut response: Bytes = session.peer.ask(api, version, body).await.expect("served");
+        let mut response: Bytes = session.peer.ask(api, version, body).await.expect("a response");
         let groups = DescribeGroupsResponse::decode(&mut response, version).unwrap().groups;
         let shown: Vec<_> = groups.iter().map(|g| (&**g.group_id, &*g.group_state)).collect();
         assert_eq!(shown, [("caf\u{fffd}s", "Empty"), ("x", "Dead")]);

@@ -1,4 +1,4 @@
-//! Many long answers at a time in a small byte budget.
+//! Many concurrent large responses under a small memory budget.
 
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -17,9 +17,9 @@ use crate::pipelining::{create_topic_of, topic_name};
 const METADATA: i16 = 3;
 const METADATA_VERSION: i16 = 12;
 const BUDGET_BYTES: usize = 8 << 20;
-/// Long answers may have a quarter of it.
+/// Large responses may use a quarter of the budget.
 const ANSWERS_BYTES: usize = BUDGET_BYTES / 4;
-/// What is built has turned out to be a little more than was thought, three times.
+/// Allows for responses that turn out slightly larger than estimated.
 const ANSWERS_BYTES_MAX: usize = ANSWERS_BYTES + ANSWERS_BYTES / 8;
 const PEERS: usize = 60;
 
@@ -51,12 +51,12 @@ async fn peers_that_ask_for_everything_take_turns_for_memory_and_all_are_answere
         asking.push(tokio::spawn(async move {
             let mut peer = Peer::connect(address).await;
             let answer = peer.ask(api(METADATA), METADATA_VERSION, &everything()).await;
-            answer.expect("an answer").len()
+            answer.expect("a response").len()
         }));
     }
     let memory = &broker.broker().answer_memory;
     for asking in asking {
-        let len = asking.await.expect("answered");
+        let len = asking.await.expect("the task succeeds");
         assert!(len > 10_000 * 20, "{len} bytes");
         assert!(memory.used_bytes() <= ANSWERS_BYTES_MAX, "{}", memory.used_bytes());
     }
@@ -69,7 +69,7 @@ async fn peers_that_do_not_read_cost_others_no_short_answer() {
     others_are_answered(broker, (METADATA, METADATA_VERSION, everything())).await;
 }
 
-/// What a group has committed, or who is in it, may be as long as the state of its shard.
+/// The offsets or members of a group can be as large as the state of its shard.
 #[tokio::test(flavor = "multi_thread")]
 async fn nor_do_those_that_do_not_read_what_a_group_has() {
     let broker = broker_with_a_long_answer().await;
@@ -104,7 +104,7 @@ async fn commit_everywhere(peer: &mut Peer, topic: &str) {
     assert!(partitions.all(|partition| partition.error_code == 0));
 }
 
-/// Peers ask this and read nothing; meanwhile others are served.
+/// Many clients send this request and never read; other clients must still be served.
 async fn others_are_answered(broker: TestBroker, (key, version, body): (i16, i16, Vec<u8>)) {
     let mut silent = Vec::new();
     for _ in 0..PEERS {
@@ -141,7 +141,7 @@ async fn cached_tails_give_way_to_a_request_that_needs_their_memory() {
     }
     let broker = std::sync::Arc::clone(session.broker.broker());
     assert!(broker.partitions.tail_bytes() >= 800_000);
-    // The frame takes twice its length while it arrives: all but half a megabyte of the budget.
+    // The frame needs twice its length while it arrives, which is all but 500 kB of the budget.
     let mut padded = everything();
     padded.resize((BUDGET_BYTES - 500_000) / 2, 0);
     let mut peer = Peer::connect(session.broker.address).await;

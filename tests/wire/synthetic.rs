@@ -1,4 +1,5 @@
-//! Request bodies made from the guard's own notation, so that every array of every version can be reached.
+//! Request bodies generated from the guard's layout tables, so that tests reach every array of
+//! every version.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater::kafka::api_table::{APIS, Api, Body};
@@ -12,7 +13,7 @@ pub(crate) fn layout(api: &Api) -> &'static [Field] {
     }
 }
 
-/// Every (API, version) served.
+/// Every supported pair of API and version.
 pub(crate) fn versions() -> impl Iterator<Item = (&'static Api, i16)> {
     APIS.iter().flat_map(|api| api.versions.clone().map(move |version| (api, version)))
 }
@@ -22,29 +23,30 @@ pub(crate) fn body(api: &Api, version: i16) -> Bytes {
     build(api, version, Arrays::Full).0
 }
 
-/// A body that asks about nothing: all arrays are empty.
+/// A body in which all arrays are empty.
 pub(crate) fn empty(api: &Api, version: i16) -> Bytes {
     build(api, version, Arrays::Empty).0
 }
 
-/// The same, once per array on the way through the first elements, with a count there that no body can hold.
+/// One variant of [`body`] per array, in which that array claims more elements than any body can
+/// hold.
 pub(crate) fn bodies_with_a_huge_count(api: &Api, version: i16) -> Vec<Bytes> {
     let arrays = build(api, version, Arrays::Full).1;
     (0..arrays).map(|array| build(api, version, Arrays::Huge(array)).0).collect()
 }
 
-/// What the arrays of a body are like.
+/// How the arrays of a body are filled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Arrays {
     /// Without elements.
     Empty,
     /// With two elements.
     Full,
-    /// As `Full`, but the one with this number claims too many.
+    /// Like `Full`, but the array at this index claims too many elements.
     Huge(usize),
 }
 
-/// The body and its number of arrays.
+/// Returns the body and its number of arrays.
 fn build(api: &Api, version: i16, kind: Arrays) -> (Bytes, usize) {
     let flexible = api.is_flexible(version);
     let mut builder = Builder { out: BytesMut::new(), version, flexible, arrays: 0, kind };

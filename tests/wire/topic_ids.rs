@@ -1,4 +1,5 @@
-//! OffsetCommit and OffsetFetch of version 10, which name topics by id: the generated codec does not know their requests.
+//! Version 10 of OffsetCommit and OffsetFetch requests, which identify topics by id and which the
+//! generated codec lacks.
 
 use bytes::{Bytes, BytesMut};
 use highwater::kafka::codec::offsets::{self, TOPIC_IDS_FROM};
@@ -16,7 +17,7 @@ use crate::messages::Decoded;
 const OFFSET_COMMIT: i16 = 8;
 const OFFSET_FETCH: i16 = 9;
 
-/// Decodes the body of a request that only the product's own reader knows; `None` for any other.
+/// Decodes a request that only the broker's own parser supports; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     if version < TOPIC_IDS_FROM {
         return None;
@@ -28,7 +29,7 @@ pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Dec
     }
 }
 
-/// Reads `body` and writes it again.
+/// Decodes `body` and re-encodes it.
 pub(crate) fn recode<M: std::fmt::Debug, E: std::fmt::Display>(
     body: &Bytes,
     decode: impl Fn(Bytes) -> Result<M, E>,
@@ -36,7 +37,7 @@ pub(crate) fn recode<M: std::fmt::Debug, E: std::fmt::Display>(
 ) -> Result<Decoded, String> {
     let read = |len: usize| decode(body.slice(..len));
     let message = read(body.len()).map_err(|error| error.to_string())?;
-    // The message ends with the byte without which it cannot be read.
+    // The message ends at the shortest prefix that decodes.
     let lens: Vec<usize> = (0..=body.len()).collect();
     let end = lens.partition_point(|&len| read(len).is_err());
     Ok(Decoded { rest: body.len() - end, encoded: encode(&message), text: format!("{message:?}") })

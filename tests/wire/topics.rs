@@ -1,5 +1,5 @@
-//! Topics over a socket: creation on first use, deletion under load, restarts, addresses. What Kafka answers
-//! to each request is compared in `admin.rs`.
+//! Topic auto-creation, deletion under load, restarts and advertised addresses. `admin.rs` compares
+//! the responses with Kafka's.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ fn told(topics: &[MetadataResponseTopic]) -> Vec<(&str, i16)> {
         .collect()
 }
 
-/// Batches in the metadata log: one for each append.
+/// Counts the batches in the metadata log; each append writes one.
 fn metadata_batches(session: &Session) -> usize {
     const HEAD: usize = 12;
     let directory = &session.broker.broker().settings.log_dirs[0];
@@ -66,7 +66,7 @@ fn metadata_batches(session: &Session) -> usize {
     batches
 }
 
-#[expect(clippy::disallowed_methods, reason = "looks at what the broker wrote")]
+#[expect(clippy::disallowed_methods, reason = "inspects the broker's files")]
 fn read(path: &Path) -> Vec<u8> {
     std::fs::read(path).expect("the metadata log")
 }
@@ -88,7 +88,7 @@ async fn topics_that_a_client_asks_for_come_into_being_in_one_append() {
     }
     assert_eq!(metadata_batches(&session), before + 1);
     topics(&mut session, &asks_for(&["b", "a", "c"])).await;
-    assert_eq!(metadata_batches(&session), before + 1, "what is there is not made again");
+    assert_eq!(metadata_batches(&session), before + 1, "existing topics append nothing");
     session.broker.stop().await;
 }
 
@@ -153,7 +153,7 @@ async fn delete(session: &mut Session, name: &str) {
     assert_eq!(answer.responses[0].error_code, NONE);
 }
 
-/// Everything in partition 0 of a topic with this id.
+/// Fetches all of partition 0 of the topic with this id.
 async fn content(session: &mut Session, id: [u8; 16]) -> Vec<u8> {
     let partition =
         FetchPartition::default().with_partition_max_bytes(1 << 24).with_fetch_offset(0);
@@ -170,7 +170,7 @@ async fn content(session: &mut Session, id: [u8; 16]) -> Vec<u8> {
     partition.records.as_ref().map(|records| records.to_vec()).unwrap_or_default()
 }
 
-/// Produces to the topic with this id until it is gone; the errors that it sees are those of a topic that is.
+/// Produces to the topic with this id until it is deleted. Any other error fails the test.
 async fn produce_until_gone(mut peer: Peer, id: [u8; 16], value: String, started: Arc<AtomicBool>) {
     let mut request = produce_request("", 0, Some(batch(&[value.as_bytes()])));
     request.topic_data[0].topic_id = codec::id_to_wire(Uuid::from_bytes(id));
@@ -190,7 +190,7 @@ async fn a_topic_made_again_under_load_has_a_new_id_and_no_old_records() {
     let mut ids = std::collections::HashSet::new();
     for round in 0..10 {
         let id = session.create("again", 1, &[]).await;
-        assert!(ids.insert(id), "an id is used once");
+        assert!(ids.insert(id), "topic ids are not reused");
         let value = format!("round {round}");
         let started = Arc::new(AtomicBool::new(false));
         let producers: Vec<_> = [(), (), ()]
@@ -211,7 +211,7 @@ async fn a_topic_made_again_under_load_has_a_new_id_and_no_old_records() {
         assert!(!stored.windows(old.len()).any(|window| window == old.as_bytes()), "{old}");
         delete(&mut session, "again").await;
         for producer in producers {
-            producer.await.expect("a producer that sees the end");
+            producer.await.expect("the producer sees the deletion");
         }
     }
     session.broker.stop().await;

@@ -1,4 +1,4 @@
-//! `highwater txn` and the metrics of transactions, as an operator meets them.
+//! The `highwater txn` command and the transaction metrics.
 
 use highwater::cli::CommandError;
 use highwater::env::{Clock, SystemClock};
@@ -10,7 +10,7 @@ use crate::calls::{PRODUCE, Session};
 use crate::operator::{self, fields, value};
 use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 
-/// What the records of the tests are older than: one minute, but not two.
+/// The age of the records in these tests: between one and two minutes.
 const AGE_MS: i64 = 90_000;
 
 /// A broker with the topic `orders` of two partitions.
@@ -44,7 +44,7 @@ impl Shop {
         assert_eq!(result.partition_error_code, 0);
     }
 
-    /// Three records; the code of the answer.
+    /// Produces three records and returns the error code.
     async fn write(&mut self, producer: &Producer, partition: i32) -> i16 {
         let time = Timestamp::new(SystemClock::default().wall().get() - AGE_MS);
         let request = producer.produce(("orders", partition), 0, &[time; 3]);
@@ -106,7 +106,8 @@ async fn an_open_transaction_is_listed_described_and_counted() {
     shop.session.broker.stop().await;
 }
 
-/// A broker that does not verify takes a batch that no coordinator knows of.
+/// With verification disabled, the broker accepts a transactional batch that the coordinator does
+/// not know about.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_nobody_will_end_is_found_and_ended() {
     let mut shop = Shop::open(&[("transaction.partition.verification.enable", "false")]).await;
@@ -147,7 +148,7 @@ async fn a_transaction_that_nobody_will_end_is_found_and_ended() {
     shop.session.broker.stop().await;
 }
 
-/// Where nobody has ever used a group or a transaction, no topic keeps their state and no broker coordinates them.
+/// On a new broker the internal topics do not exist yet, so there is no coordinator.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_that_nobody_has_used_is_told_as_such_on_a_fresh_broker() {
     for (line, said) in [
@@ -172,7 +173,11 @@ async fn an_id_that_nobody_has_used_is_told_as_such_on_a_fresh_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_there_and_what_is_asked_wrong_is_said() {
     let shop = Shop::open(&[]).await;
-    assert_eq!(shop.run("list").await.unwrap().lines().count(), 1, "no topic of transactions yet");
+    assert_eq!(
+        shop.run("list").await.unwrap().lines().count(),
+        1,
+        "no __transaction_state topic yet"
+    );
     for (line, code) in [
         ("describe nobody", 1),
         ("producers --topic nothing --partition 0", 1),

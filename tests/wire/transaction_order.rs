@@ -1,4 +1,4 @@
-//! Whole transactions in flight on one connection: each request takes effect before the next one does.
+//! Whole transactions pipelined on one connection: each request takes effect before the next one.
 
 use bytes::Bytes;
 use highwater::types::Timestamp;
@@ -21,7 +21,7 @@ fn produce(producer: &Producer, sequence: i32) -> ProduceRequest {
     producer.produce(("t", 0), sequence, &[Timestamp::new(0)])
 }
 
-/// Requests that are sent at once.
+/// Requests that are sent in a single write.
 #[derive(Default)]
 struct Burst {
     sent: Vec<(i16, i16)>,
@@ -36,12 +36,12 @@ impl Burst {
         self.sent.push((key, version));
     }
 
-    /// The error code in each answer, which come in the order of the requests.
+    /// Sends the requests and returns the error code of each response, in order.
     async fn codes(self, session: &mut Session) -> Vec<i16> {
         session.peer.send(&self.bytes).await;
         let mut codes = Vec::new();
         for (id, (key, version)) in self.sent.into_iter().enumerate() {
-            let frame = session.peer.frame().await.expect("an answer");
+            let frame = session.peer.frame().await.expect("a response");
             codes.push(code(key, version, body_of(api(key), version, id as i32, &frame)));
         }
         codes
@@ -63,7 +63,7 @@ fn code(key: i16, version: i16, mut body: Bytes) -> i16 {
     }
 }
 
-/// The end of what readers of committed records see, once the transaction is over.
+/// Returns the last stable offset.
 async fn stable_end(session: &mut Session) -> i64 {
     let partition = ListOffsetsPartition::default()
         .with_partition_index(0)
@@ -85,7 +85,7 @@ async fn a_whole_transaction_of_version_1_may_be_in_flight() {
     session.create("t", 1, &[]).await;
     let mut end_offset = 0;
     for round in 0..20 {
-        // A producer that begins waits for the end of its transaction before.
+        // InitProducerId waits until the previous transaction is complete.
         let me = begin(&mut session).await;
         let mut burst = Burst::default();
         burst.add(ADD_PARTITIONS_TO_TXN, 3, &me.add("t", 0));
@@ -111,7 +111,7 @@ async fn a_whole_transaction_of_version_2_may_be_in_flight() {
         burst.add(PRODUCE, 12, &produce(&me, 1));
         burst.add(END_TXN, 5, &me.end(round % 2 == 0));
         me.epoch += 1;
-        // Everybody knows what the epoch will be, so the next transaction may be in flight as well.
+        // The next epoch is predictable, so the next transaction can be pipelined too.
         burst.add(END_TXN, 5, &me.end(false));
         let codes = burst.codes(&mut session).await;
         assert_eq!(codes[..3], [0; 3], "round {round}");

@@ -1,4 +1,4 @@
-//! A transactional producer, request by request.
+//! Builds the individual requests of a transactional producer.
 
 use bytes::Bytes;
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
@@ -22,10 +22,10 @@ const FIND_COORDINATOR: i16 = 10;
 pub(crate) const ADD_PARTITIONS_TO_TXN: i16 = 24;
 pub(crate) const END_TXN: i16 = 26;
 
-/// FindCoordinator's key type of transactional ids.
+/// The FindCoordinator key type for transactional ids.
 const TRANSACTION: i8 = 1;
 
-/// What a producer knows of itself.
+/// A producer's transactional id, producer id and epoch.
 pub(crate) struct Producer {
     pub(crate) transactional_id: TransactionalId,
     pub(crate) id: i64,
@@ -33,7 +33,7 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    /// The producer that has the transactional id from now on.
+    /// Finds the coordinator and sends InitProducerId, which fences earlier producers with this id.
     pub(crate) async fn begin(session: &mut Session, name: &str, timeout_ms: i32) -> Self {
         let find = FindCoordinatorRequest::default()
             .with_key_type(TRANSACTION)
@@ -51,7 +51,7 @@ impl Producer {
         Self { transactional_id, id: told.producer_id.0, epoch: told.producer_epoch }
     }
 
-    /// AddPartitionsToTxn of a version up to 3.
+    /// Builds an AddPartitionsToTxn request for versions up to 3.
     pub(crate) fn add(&self, topic: &str, partition: i32) -> AddPartitionsToTxnRequest {
         let added = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(topic))
@@ -63,7 +63,7 @@ impl Producer {
             .with_v3_and_below_topics(vec![added])
     }
 
-    /// A record for each of these times; the first of which has this sequence.
+    /// Builds a Produce request with one record per timestamp and the base sequence `sequence`.
     pub(crate) fn produce(
         &self,
         (topic, partition): (&str, i32),
@@ -92,7 +92,7 @@ impl Producer {
     }
 }
 
-/// The code of a marker that commits in the first partition of a topic.
+/// Writes a commit marker to partition 0 of `topic` and returns the error code.
 pub(crate) async fn mark(
     session: &mut Session,
     topic: &str,

@@ -1,8 +1,9 @@
-//! A fixed sequence of requests about transactions that was asked of Apache Kafka 4.4.0 (`tests/golden/transactions/Capture.java`), asked
-//! of us: field by field the same answers, but for what [`comparable`] names.
+//! Replays transaction requests recorded against Apache Kafka 4.4.0
+//! (`tests/golden/transactions/Capture.java`). The responses must match field by field, except for
+//! what [`comparable`] normalizes.
 //!
-//! Producer ids need no translation: both brokers give them out from 0 on, so an id that one of them gives where the other does
-//! not shows in everything that follows.
+//! Producer ids are not translated. Both brokers allocate them from 0, so an extra allocation by
+//! either one shows up in all later steps.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -19,10 +20,10 @@ use crate::txn_offsets;
 
 const STEPS: &[u8] = include_bytes!("../golden/transactions/steps.jsonl.gz");
 
-/// What the recorded Kafka was started with, as far as it shows.
+/// The settings of the recorded Kafka that are visible in its responses.
 const SETTINGS: &[(&str, &str)] = &[("node.id", "0"), ("offsets.topic.num.partitions", "1")];
 
-/// Longest wait for the end of a transaction.
+/// The maximum wait for a transaction to complete.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 const PRODUCE: i16 = 0;
@@ -52,7 +53,7 @@ async fn requests_about_transactions_are_answered_as_kafka_answers_them() {
         let (theirs, ours) = replay.compare(&mut peer, step).await;
         if theirs != ours {
             let what = format!("{} v{}", step.name, step.version);
-            differences.push(format!("{what}:\n  Kafka: {theirs}\n  we:    {ours}"));
+            differences.push(format!("{what}:\n  Kafka: {theirs}\n  Highwater: {ours}"));
         }
     }
     broker.stop().await;
@@ -62,12 +63,13 @@ async fn requests_about_transactions_are_answered_as_kafka_answers_them() {
 #[derive(Default)]
 struct Replay {
     ids: Translation,
-    /// A request that Kafka sent away while a transaction was ending, and that was answered here when it had ended.
+    /// A request that Kafka rejected while a transaction was completing, with the response that
+    /// Highwater sent after waiting for the completion.
     waited: Option<(Bytes, Bytes)>,
 }
 
 impl Replay {
-    /// Kafka's answer and ours to one step.
+    /// Returns Kafka's and Highwater's normalized responses to one step.
     async fn compare(&mut self, peer: &mut Peer, step: &Step) -> (String, String) {
         let request = self.ids.to_ours(&step.request);
         let deadline = Instant::now() + PATIENCE;
@@ -100,22 +102,22 @@ impl Replay {
     }
 }
 
-/// CONCURRENT_TRANSACTIONS.
+/// Whether the response has the error CONCURRENT_TRANSACTIONS.
 fn is_sent_away(answer: &str) -> bool {
     answer.contains("error_code: 51")
 }
 
-/// True if it was asked until the transaction before had ended.
+/// Whether the recorder retried this request until the previous transaction had completed.
 fn is_asked_again(step: &Step) -> bool {
     step.line["again"].as_bool().expect("a flag")
 }
 
-/// True if the end of the transaction is still awaited.
+/// Whether the step must be retried because the transaction is still completing.
 fn is_repeated(step: &Step, answer: &str) -> bool {
     is_asked_again(step) && (is_sent_away(answer) || answer.contains("\"Prepare"))
 }
 
-/// Topics that were created are the same ones if they have the same names.
+/// Maps the id of a topic that Kafka created to ours.
 fn learn(ids: &mut Translation, step: &Step, answer: &Bytes) {
     if step.key != CREATE_TOPICS {
         return;
@@ -127,8 +129,8 @@ fn learn(ids: &mut Translation, step: &Step, answer: &Bytes) {
     ids.add(&id(step.theirs()), &id(answer));
 }
 
-/// An answer as text, without what may differ: the order of elements (Kafka's is that of its hash tables, ours that of the
-/// request), moments, addresses, words about a refused record.
+/// Formats a response without the parts that may differ: element order (hash table order in Kafka,
+/// request order here), wall-clock times, addresses, and the error messages of rejected records.
 fn comparable(key: i16, version: i16, body: &Bytes) -> String {
     match key {
         PRODUCE => text(&produced(decoded(version, body))),
@@ -158,7 +160,8 @@ fn text(answer: &impl Debug) -> String {
 fn produced(mut answer: ProduceResponse) -> ProduceResponse {
     for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
         partition.error_message = None;
-        // Kafka tells the time of a duplicate, and where the log of a refused batch starts.
+        // Kafka returns the timestamp of a duplicate, and the log start offset for a rejected
+        // batch.
         partition.log_append_time_ms = -1;
         if partition.error_code != 0 {
             partition.log_start_offset = -1;
@@ -220,7 +223,8 @@ fn committed(version: i16, body: &Bytes) -> String {
     text(&answer)
 }
 
-/// Of a moment only that there is one, unless it is that of a record that a test dated.
+/// Replaces a wall-clock time with a constant, but keeps the fixed timestamps of the recorded
+/// records.
 fn moment(timestamp: i64) -> i64 {
     const LAST_DATED: i64 = 1_700_000_999_999;
     if timestamp > LAST_DATED { i64::MAX } else { timestamp }
@@ -238,7 +242,7 @@ fn producers(mut answer: DescribeProducersResponse) -> DescribeProducersResponse
 }
 
 fn described(mut answer: DescribeTransactionsResponse) -> DescribeTransactionsResponse {
-    // What is asked twice is answered once here.
+    // Highwater returns a repeated transactional id only once.
     answer.transaction_states.sort_by_key(|state| state.transactional_id.clone());
     answer.transaction_states.dedup_by_key(|state| state.transactional_id.clone());
     for state in &mut answer.transaction_states {

@@ -1,4 +1,5 @@
-//! WriteTxnMarkers of version 2, which tells the version of each transaction: the generated codec does not know it.
+//! WriteTxnMarkers version 2, which carries the transaction version and which the generated codec
+//! lacks.
 
 use bytes::Bytes;
 use highwater::kafka::codec::txn_markers::{self, TRANSACTION_VERSION_FROM, WritableMarker};
@@ -8,7 +9,7 @@ use crate::lifted::WRITE_TXN_MARKERS;
 use crate::messages::Decoded;
 use crate::topic_ids::recode;
 
-/// Decodes the body of a request that only the product's own reader knows; `None` for any other.
+/// Decodes a request that only the broker's own parser supports; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     let is_own = key == WRITE_TXN_MARKERS && version >= TRANSACTION_VERSION_FROM;
     is_own.then(|| {

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit of version 6, which names topics by id: the generated codec does not know it.
+//! TxnOffsetCommit version 6, which identifies topics by id and which the generated codec lacks.
 
 use bytes::Bytes;
 use highwater::kafka::codec::txn_offsets::{self, TOPIC_IDS_FROM, TxnOffsetCommit};
@@ -12,16 +12,16 @@ use crate::topic_ids::recode;
 
 const TXN_OFFSET_COMMIT: i16 = 28;
 
-/// What became of the partitions of topics.
+/// The index and error code of each partition, by topic id.
 pub(crate) type Codes = Vec<(Uuid, Vec<(i32, i16)>)>;
 
-/// Decodes the body of a request that only the product's own reader knows; `None` for any other.
+/// Decodes a request that only the broker's own parser supports; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     let is_own = key == TXN_OFFSET_COMMIT && version >= TOPIC_IDS_FROM;
     is_own.then(|| recode(body, |body| txn_offsets::request(body, TOPIC_IDS_FROM), encode))
 }
 
-/// Decodes the body of an answer that the generated codec does not know; `None` for any other.
+/// Decodes a response that the generated codec lacks; `None` for other responses.
 pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     let is_own = key == TXN_OFFSET_COMMIT && version >= TOPIC_IDS_FROM;
     is_own.then(|| recode(body, |body| codes(&body), encode_codes))
@@ -61,7 +61,7 @@ fn encode_topic(out: &mut Writer, id: Uuid, topic: &TxnOffsetCommitRequestTopic)
     out.tag_count(0);
 }
 
-/// Decodes an answer (Kafka's `TxnOffsetCommitResponse.json`), which must not be throttled.
+/// Decodes a response (Kafka's `TxnOffsetCommitResponse.json`), which must not be throttled.
 pub(crate) fn codes(body: &Bytes) -> Result<Codes, Malformed> {
     let reader = &mut Reader::new(body, true);
     assert_eq!(reader.int32()?, 0, "throttled");

@@ -1,4 +1,4 @@
-//! Partitions that nobody has written to: whoever reads them finds an empty log, and no directory is made for that.
+//! Partitions that were never written to read as empty logs, and reading them creates no directory.
 
 use highwater::config::BrokerSettings;
 use highwater::metadata::NewTopic;
@@ -54,7 +54,7 @@ fn fetched(mut answer: FetchResponse) -> PartitionData {
     answer.responses.remove(0).partitions.remove(0)
 }
 
-/// A broker with the topic `t`, and both coordinators' topics in its metadata.
+/// Starts a broker with the empty topic `t` and both internal topics.
 async fn untouched() -> Session {
     let mut session = Session::start_with(|settings: &mut BrokerSettings| {
         settings.http_listen = Some("127.0.0.1:0".to_owned());
@@ -71,7 +71,7 @@ async fn untouched() -> Session {
     session
 }
 
-/// Error, offset and epoch.
+/// Sends ListOffsets and returns the error code, offset and leader epoch.
 async fn list(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, i32) {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let topic =
@@ -83,7 +83,7 @@ async fn list(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, 
     (listed.error_code, listed.offset, listed.leader_epoch)
 }
 
-/// Error, epoch and end.
+/// Sends OffsetForLeaderEpoch and returns the error code, leader epoch and end offset.
 async fn end_of_epoch(session: &mut Session, topic: &str, epoch: i32) -> (i16, i32, i64) {
     let partition = OffsetForLeaderPartition::default().with_leader_epoch(epoch);
     let topic = OffsetForLeaderTopic::default()
@@ -98,7 +98,7 @@ async fn end_of_epoch(session: &mut Session, topic: &str, epoch: i32) -> (i16, i
     (end.error_code, end.leader_epoch, end.end_offset)
 }
 
-/// What the data APIs say of partition 0 of a topic.
+/// Asserts that all read APIs describe partition 0 of `topic` as empty.
 async fn read_as_consumers_do(session: &mut Session, topic: &str) {
     const NONE: (i16, i64, i32) = (0, -1, -1);
     let (error, latest, epoch) = list(session, topic, -1).await;
@@ -169,7 +169,7 @@ async fn whatever_reads_makes_no_directory() {
         "txn producers --topic t --partition 0",
         "txn producers --topic __consumer_offsets --partition 49",
     ] {
-        // Some have nothing to show and say so.
+        // Some commands fail because there is nothing to show.
         let _ = operator::run(&session.broker, words).await;
         assert_eq!(session.broker.partition_directories(), ["__cluster_metadata-0"], "{words}");
     }
@@ -200,7 +200,7 @@ async fn a_fetch_that_waits_for_the_first_record_is_told_of_the_deletion() {
     session.broker.stop().await;
 }
 
-/// As after the takeover of one node of a cluster: the only replica is on another node.
+/// The state after migrating one node of a cluster: the only replica is on another node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_without_a_leader_is_not_served_as_empty() {
     const NOT_LEADER_OR_FOLLOWER: i16 = 6;

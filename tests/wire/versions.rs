@@ -1,4 +1,4 @@
-//! Every version of every API over a socket, and what is beside the versions served.
+//! Every supported version of every API over a socket, and the handling of unsupported ones.
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
@@ -17,7 +17,7 @@ async fn every_version_of_every_api_is_answered_in_its_own_layout() {
     for (api, version) in versions() {
         let what = format!("{} v{version}", api.name);
         let body = match api.key {
-            // All zero would ask for no acknowledgement, and so for no answer.
+            // An all-zero body would mean acks=0, which gets no response.
             0 => encoded(&ProduceRequest::default().with_acks(1), version).into(),
             _ => synthetic::empty(api, version),
         };
@@ -72,7 +72,7 @@ async fn ask_versions(
             .with_client_software_version(StrBytes::from_string(software.to_owned()));
     }
     let body = peer.ask(api(API_VERSIONS), version, &encoded(&asked, version)).await;
-    decode(body.expect("an answer"), version)
+    decode(body.expect("a response"), version)
 }
 
 fn decode(mut body: Bytes, version: i16) -> ApiVersionsResponse {
@@ -112,13 +112,13 @@ async fn unknown_versions_of_api_versions_get_an_answer_in_version_0() {
     for version in [6, 99, i16::MAX, -1, i16::MIN] {
         let mut peer = Peer::connect(broker.address).await;
         peer.send_frame(&request(api(API_VERSIONS), version, 7, &[0xff; 20])).await;
-        let answer = peer.frame().await.expect("an answer");
+        let answer = peer.frame().await.expect("a response");
         let answer = decode(body_of(api(API_VERSIONS), 0, 7, &answer), 0);
         assert_eq!(answer.error_code, 35, "v{version}");
         assert_eq!(answer.api_keys.len(), 1);
         let own = &answer.api_keys[0];
         assert_eq!((own.api_key, own.min_version, own.max_version), (API_VERSIONS, 0, 5));
-        // The client goes on with what it was told.
+        // The client retries with a supported version on the same connection.
         assert_eq!(ask_versions(&mut peer, 4, "test", "1.0").await.error_code, 0);
     }
     broker.stop().await;
@@ -151,7 +151,7 @@ async fn features_are_told_as_kafka_tells_those_that_are_served() {
             .iter()
             .map(|feature| (feature.name.as_str(), feature.min_version, feature.max_version))
             .collect();
-        // A lowest level of 0 came with version 4.
+        // Features with a minimum level of 0 are listed only from version 4.
         let all = [
             ("group.version", 0, 1),
             ("kraft.version", 0, 1),
@@ -172,7 +172,7 @@ async fn features_are_told_as_kafka_tells_those_that_are_served() {
             ("transaction.version", 2),
         ];
         assert_eq!(finalized, expected, "v{version}");
-        assert!(answer.finalized_features_epoch >= 0, "clients look at them from 0 on");
+        assert!(answer.finalized_features_epoch >= 0, "clients ignore a negative epoch");
     }
     broker.stop().await;
 }

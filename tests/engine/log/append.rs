@@ -1,4 +1,4 @@
-//! Appending to a log, reading it back, closing and opening it again.
+//! Appending to a log, reading it back, and reopening it.
 
 use highwater::config::TopicSettings;
 use highwater::log::{AppendError, Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
@@ -186,12 +186,15 @@ fn a_producer_that_was_idle_for_its_time_is_forgotten_and_may_go_on_unless_its_t
         matches!(refused, Err(AppendError::OutOfOrderSequence(_)))
     };
     log.expire_producers(later(IDLE_MS - 1), IDLE_MS);
-    assert!(gap(&mut log, 9), "it is known");
+    assert!(gap(&mut log, 9), "the producer has not expired");
     log.expire_producers(later(IDLE_MS), IDLE_MS);
     assert!(gap(&mut log, 8), "its transaction is open");
     assert!(!log.append(&checked(&sent(9, 7, false)), EPOCH, NOW).unwrap().duplicate);
     let gap_again = log.append(&checked(&sent(9, 9, false)), EPOCH, NOW);
-    assert!(matches!(gap_again, Err(AppendError::OutOfOrderSequence(_))), "it is known anew");
+    assert!(
+        matches!(gap_again, Err(AppendError::OutOfOrderSequence(_))),
+        "the producer is tracked again"
+    );
 }
 
 #[test]
@@ -211,7 +214,7 @@ fn sync_work_covers_everything_once() {
         log.append(&checked(&one(200, 1)), EPOCH, NOW).unwrap();
     }
     let work = log.take_sync_work().unwrap();
-    // One roll: the sealed log, its two indexes and the snapshot, then the new log.
+    // One roll: the sealed segment, its two indexes, the producer snapshot and the new segment.
     assert_eq!((work.end, work.files.len()), (Offset::new(21), 5));
 }
 
@@ -236,7 +239,7 @@ fn open_and_aborted_transactions_are_known_before_and_after_a_restart() {
     let mut lives = 0;
     loop {
         let view = log.view();
-        assert_eq!(view.first_open, Some(Offset::new(4)), "producer 3 is still at it");
+        assert_eq!(view.first_open, Some(Offset::new(4)), "the transaction of producer 3 is open");
         let aborted = view.aborted_between(Offset::ZERO, view.log_end).unwrap();
         let aborted: Vec<_> =
             aborted.iter().map(|a| (a.producer_id.get(), a.first_offset)).collect();
@@ -275,7 +278,7 @@ fn an_idle_log_gives_memory_and_files_back_and_goes_on() {
     assert_eq!(args.tail_pool.held_bytes(), 0);
     let view = log.view();
     let tail = view.read_tail(Offset::ZERO, limit(view.log_end, 1)).unwrap();
-    assert!(tail.is_none(), "files must be asked");
+    assert!(tail.is_none(), "the read must go to the files");
     let before = read_all(view, Offset::ZERO);
     assert_eq!(log.append(&checked(&large), EPOCH, NOW).unwrap().base_offset, Offset::new(3));
     assert!(read_all(log.view(), Offset::ZERO).starts_with(&before));
@@ -392,7 +395,8 @@ fn an_index_that_points_nowhere_hides_nothing() {
     }
 }
 
-/// Batches of the cleaner before Kafka 2.0 (KAFKA-6264): good data that must not be cut off, and that no index can name.
+/// The cleaner before Kafka 2.0 could write such segments (KAFKA-6264). The data is valid and must
+/// not be truncated, but its offsets overflow the index format.
 #[test]
 fn a_segment_with_offsets_beyond_its_indexes_is_refused_and_left_as_it_is() {
     let directory = TempDir::new().unwrap();
@@ -408,7 +412,7 @@ fn a_segment_with_offsets_beyond_its_indexes_is_refused_and_left_as_it_is() {
         let error = Log::open(args).expect_err("refused").to_string();
         assert!(error.contains("the segment 0 holds the offset 2147483648"), "{error}");
         assert!(error.contains("Start Apache Kafka once on this directory"), "{error}");
-        assert_eq!(std::fs::read(&file).unwrap(), segment, "nothing was cut");
+        assert_eq!(std::fs::read(&file).unwrap(), segment, "the segment must not be truncated");
     }
 }
 
@@ -418,7 +422,7 @@ fn a_log_without_files_has_no_entries_and_reading_it_is_no_fault() {
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let entries = |log: &Log| {
         let mut count = 0;
-        log.view().read_entries(&mut |_| count += 1).expect("nothing to fail at");
+        log.view().read_entries(&mut |_| count += 1).expect("the read succeeds");
         count
     };
     let mut log = open(&args);

@@ -1,4 +1,4 @@
-//! Compaction of more keys than the map holds, and of logs whose transaction index is damaged.
+//! Compaction with more keys than the key map holds, and with a damaged transaction index.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -17,7 +17,7 @@ use crate::support::consumer::consume;
 use crate::support::logs::{NOW, open, open_args};
 use crate::support::simulated_disk::SimulatedDisk;
 
-/// The least with which keys are spilled; the map then holds 39,321 of them.
+/// The smallest key map that spills to disk. It holds 39,321 keys.
 const MAP_BYTES: usize = 1 << 20;
 
 /// Counts the bytes that the cleaner reads and writes.
@@ -50,7 +50,7 @@ impl Keyed {
         Self { log: open(&args), disk, args, newest: HashMap::new(), transactions: 0 }
     }
 
-    /// Transactions of one batch of 500 records; every fifth is aborted.
+    /// Writes transactions of one batch of 500 records each and aborts every fifth.
     fn write(&mut self, keys: &[u32]) {
         for keys in keys.chunks(500) {
             self.transactions += 1;
@@ -73,7 +73,7 @@ impl Keyed {
         self.log.append(&checked(bytes), LeaderEpoch::new(0), NOW).unwrap().base_offset.get()
     }
 
-    /// Puts all that was written into sealed segments.
+    /// Forces a roll, so that everything written so far is in sealed segments.
     fn seal(&mut self) {
         let mut builder = BatchBuilder::new(BatchTemplate::default());
         let key = u32::MAX - self.transactions as u32;
@@ -82,7 +82,8 @@ impl Keyed {
         self.newest.insert(key, offset);
     }
 
-    /// Cleans from `from` on in as many rounds as it takes; their number, and the bytes moved.
+    /// Cleans from `from` up to the active segment. Returns the number of rounds and the bytes of
+    /// I/O.
     fn clean(&mut self, mut from: Offset) -> (usize, u64) {
         let (to, pace, mut rounds) = (self.log.active_base(), Moved::default(), 0);
         let keys = KeyMapLimits { bytes_max: MAP_BYTES, load_factor: 0.9 };
@@ -126,7 +127,7 @@ fn keys_that_do_not_fit_the_map_are_cleaned_in_one_round_and_a_few_passes() {
     let log_bytes = keyed.log.view().size_bytes();
     let (rounds, moved) = keyed.clean(clean_end);
     assert_eq!(rounds, 1);
-    // Three reads and a write of the log at most, and a write and a read of 24 bytes a record.
+    // At most three reads and one write of the log, plus a write and a read of 24 bytes per record.
     assert!(moved <= 4 * log_bytes + 48 * 110_000, "{moved} bytes for a log of {log_bytes}");
     keyed.assert_only_the_newest_stay();
     assert!(!keyed.disk.all_files().iter().any(|file| file.ends_with("cleaner-keys.deleted")));

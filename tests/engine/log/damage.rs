@@ -1,5 +1,4 @@
-//! Recovery under damage, failed syncs and exhausted resources: it truncates torn tails and
-//! nothing else.
+//! Recovery with corruption, failed syncs and resource exhaustion. It may truncate only torn tails.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
 use crate::support::strict_check::{Closed, check};
 
 const DIRECTORY: &str = "/data/t-0";
-/// In three segments of four batches.
+/// The log has three segments of four batches.
 const END: Offset = Offset::new(12);
 const EMFILE: i32 = 24;
 
@@ -82,7 +81,7 @@ fn no_flipped_bit_costs_the_batches_behind_it() {
             let before = segments(&disk);
             match Log::open(args(&disk, killed(0))) {
                 Ok(log) => assert_eq!(log.view().log_end, END, "{base} {number} {at}"),
-                // Only a batch whose header is damaged keeps the others from being served.
+                // Only damage to a batch header takes the log offline.
                 Err(OpenError::Damaged { .. }) if at < 27 => {}
                 Err(error) => panic!("{base} {number} {at}: {error}"),
             }
@@ -107,7 +106,7 @@ fn a_damaged_marker_is_not_served() {
     append(&mut log, &marker(10, 0, false, NOW.get()));
     let marker_end = disk.read(&segment(12)).unwrap().unwrap().len();
     append(&mut log, &one(10, NOW.get()));
-    // The bit that tells an abort from a commit.
+    // Flip the bit that distinguishes an abort from a commit.
     change(&disk, &segment(12), |log| log[marker_end - 9] ^= 1);
     assert_refused(&disk, killed(0));
 }
@@ -148,7 +147,7 @@ fn what_a_failed_sync_has_left_in_the_page_cache_is_not_recovered() {
     log.sync().unwrap();
     append(&mut log, &one(600, NOW.get()));
     disk.fail_next_sync(&segment(12));
-    // As a process that dies before it can drop the pages.
+    // Simulate a process that dies before it can evict the unsynced pages.
     assert!(log.take_sync_work().unwrap().files.iter().any(|file| file.sync().is_err()));
     let disk = disk.restarted();
     let mut log = open(&args(&disk, killed(0)));
@@ -189,7 +188,7 @@ fn recovery_releases_preallocated_space() {
     assert!(excess() < 16 << 10, "{} bytes", excess());
 }
 
-/// With an aborted transaction in a sealed segment and in the active one, and no indexes.
+/// A log without indexes that has an aborted transaction in both a sealed and the active segment.
 fn killed_with_aborts() -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk, StartMode::Clean));

@@ -1,4 +1,5 @@
-//! The directory of a log and the file that says whose it is: no kill and no power cut leaves one that Kafka sets aside.
+//! A partition directory and its `partition.metadata`. No crash or power cut may leave a directory
+//! that Kafka would treat as a stray.
 
 use std::path::{Path, PathBuf};
 
@@ -13,10 +14,10 @@ use crate::support::logs::{NOW, open, open_args, topic_id};
 use crate::support::simulated_disk::SimulatedDisk;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(3);
-/// What Kafka writes for the topic id of these tests.
+/// The `partition.metadata` that Kafka writes for the topic id of these tests.
 const METADATA: &[u8] = b"version: 0\ntopic_id: BwcHBwcHBwcHBwcHBwcHBw";
 
-/// What Kafka writes for an epoch that begins with the log.
+/// The `leader-epoch-checkpoint` that Kafka writes for an epoch that starts at offset 0.
 const EPOCHS: &[u8] = b"0\n1\n3 0\n";
 
 fn directory() -> PathBuf {
@@ -36,7 +37,7 @@ fn epochs() -> PathBuf {
     directory().join("leader-epoch-checkpoint")
 }
 
-/// As a broker opens it, which knows the epoch before the first append.
+/// The arguments that a broker passes: it knows the leader epoch before the first append.
 fn args_of_broker(disk: &SimulatedDisk) -> OpenLog {
     OpenLog { leader_epoch: Some(EPOCH), ..args(disk) }
 }
@@ -52,7 +53,7 @@ fn sync(log: &mut Log, disk: &SimulatedDisk) {
     log.synced(&work);
 }
 
-/// Names in the log directory.
+/// Lists the entries of the log directory.
 fn names(disk: &SimulatedDisk) -> Vec<String> {
     disk.list(Path::new("/data")).unwrap().into_iter().map(|entry| entry.name).collect()
 }
@@ -88,7 +89,7 @@ fn a_new_log_has_all_on_disk_that_stands_before_its_first_record() {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
         let mut log = open(&args_of_broker(&disk));
-        assert!(!log.is_prepared(EPOCH), "the name of its directory may get lost");
+        assert!(!log.is_prepared(EPOCH), "the directory entry is not synced yet");
         log.prepare(EPOCH).unwrap();
         assert!(log.is_prepared(EPOCH));
         let after = disk.crashed(seed);
@@ -113,7 +114,7 @@ fn an_acknowledged_record_keeps_its_directory_over_a_power_cut_in_its_second_lif
         for seed in 0..200 {
             println!("seed {seed}");
             let disk = SimulatedDisk::new();
-            // Made in a life that dies before it writes anything.
+            // The directory was created by a previous run that crashed before its first append.
             drop(open(&args(&disk)));
             let mut log = open(&args(&disk));
             append(&mut log);
@@ -163,7 +164,7 @@ fn a_disk_without_room_for_the_file_keeps_nobody_from_reading() {
     log.close().unwrap();
     disk.remove_file(&metadata()).unwrap();
     disk.limit(disk.used_bytes());
-    // A recovery would want room for indexes as well.
+    // Skip recovery, which would also need disk space for indexes.
     let mut log = open(&OpenLog { start: StartMode::Clean, ..args(&disk) });
     assert_eq!(log.view().log_end, Offset::new(1));
     assert_eq!(disk.read(&metadata()).unwrap(), None);

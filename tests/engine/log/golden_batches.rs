@@ -1,4 +1,5 @@
-//! Every batch, record, index, snapshot and small file of directories that Apache Kafka wrote, read as Kafka reads it.
+//! Every batch, record, index, snapshot and checkpoint written by Apache Kafka must decode as it
+//! does in Kafka.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -19,14 +20,14 @@ use highwater::log::{BatchRejection, BatchRules, check_batch};
 use highwater::types::{Offset, Timestamp};
 use serde_json::{Map, Value, json};
 
-/// Every fixture that Kafka left whole.
+/// The fixtures without deliberate damage.
 const FIXTURES: [&str; 5] = ["clean-4.4", "clean-4.3", "clean-3.9", "killed-4.4", "legacy-magic01"];
 
 const DECOMPRESSED_MAX: usize = 1 << 20;
 
 /// One file of a fixture.
 struct Stored {
-    /// `fixture/partition/file`, also for messages.
+    /// `fixture/partition/file`; also used in assertion messages.
     path: String,
     bytes: Vec<u8>,
 }
@@ -60,7 +61,8 @@ fn bytes_of(path: &str) -> &'static [u8] {
     &stored().iter().find(|file| file.path == path).expect("a file of the fixture").bytes
 }
 
-/// Calls `visit` with each segment of all fixtures: its name for messages, its bytes, what Kafka says about it.
+/// Calls `visit` with the path, the bytes and Kafka's description of every segment of every
+/// fixture.
 fn for_each_segment(mut visit: impl FnMut(&str, &[u8], &Value)) {
     for fixture in FIXTURES {
         let partitions: Map<String, Value> =
@@ -95,7 +97,7 @@ fn time_name(timestamp_type: TimestampType) -> &'static str {
     }
 }
 
-/// A batch of magic 2 in the words of `segments.json`.
+/// Describes a magic 2 batch in the format of `segments.json`.
 fn describe(position: usize, batch: &StoredBatch<'_>, header: &BatchHeader) -> Value {
     json!({
         "position": position,
@@ -222,7 +224,8 @@ fn scans_end_where_kafkas_do() {
     });
 }
 
-/// As a client sent it: offset 0, no leader epoch, neither under the checksum.
+/// Restores the batch that the client sent: base offset 0 and no leader epoch. The CRC covers
+/// neither.
 fn as_sent(batch: &StoredBatch<'_>) -> Vec<u8> {
     let mut bytes = batch.bytes().to_vec();
     highwater::log::batch::set_offset_and_epoch(
@@ -250,7 +253,7 @@ fn what_kafka_took_from_clients_passes_the_checks() {
             }
             let sent = as_sent(&batch);
             let result = check_batch(&sent, &rules, Timestamp::new(1_800_000_000_000));
-            // A client would not have set the broker's time; that is how such batches were stored.
+            // The broker set `LogAppendTime` on the stored batch; a client must not send it.
             match header.timestamp_type() {
                 TimestampType::CreateTime => {
                     assert_eq!(result.unwrap().bytes, sent, "{name} at {position}")
@@ -273,7 +276,7 @@ fn what_kafka_took_from_clients_passes_the_checks() {
     assert!(checked > 500, "only {checked}");
 }
 
-/// All files with this ending, as (path for messages, base offset in the name, bytes).
+/// Returns the path, base offset and bytes of every file with this suffix.
 fn files(ending: &str) -> Vec<(&'static str, Offset, &'static [u8])> {
     let named = |file: &'static Stored| {
         let stem = file.path.strip_suffix(ending)?.rsplit('/').next()?;
@@ -284,7 +287,7 @@ fn files(ending: &str) -> Vec<(&'static str, Offset, &'static [u8])> {
     found
 }
 
-/// Bytes up to the zeros that Kafka preallocates.
+/// Counts the index entries before the zeros that Kafka preallocates.
 fn written(bytes: &[u8], entry_len: usize) -> usize {
     let last = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
     last.div_ceil(entry_len)

@@ -1,5 +1,5 @@
-//! Logs that Apache Kafka wrote and then cleaned twice, cleaned by the engine as well: the same batches with the same records at
-//! the same offsets, in the same segments, with the same indexes.
+//! Repeats two cleanings that Apache Kafka performed. The result must have the same batches,
+//! records, offsets, segments and indexes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use highwater::types::{Offset, Timestamp};
 use crate::support::golden;
 use crate::support::logs::open_args;
 
-/// Without those whose tombstones and markers stay.
+/// Applies to all topics except the `-kept` ones, which retain their tombstones and markers.
 const DELETE_RETENTION_MS: i64 = 5;
 const LONG_RETENTION_MS: i64 = 360_000_000_000;
 const TOPICS: [&str; 8] = [
@@ -42,7 +42,7 @@ impl Pace for NoPace {
     }
 }
 
-/// One cleaning: what was there before it, and what Kafka made of it.
+/// One cleaning: the log directory before it, and Kafka's result.
 struct Cleaning {
     before: PathBuf,
     after: PathBuf,
@@ -70,7 +70,7 @@ impl Cleaning {
         }
     }
 
-    /// When Kafka cleaned: told by the horizons that were not there before.
+    /// The time of Kafka's cleaning, derived from the delete horizons that it added.
     fn time(&self) -> Timestamp {
         let horizons = |side: &Path| {
             let files = files(&self.partition(side), ".log");
@@ -78,7 +78,7 @@ impl Cleaning {
             horizons.into_iter().max()
         };
         let new = horizons(&self.after).filter(|new| Some(*new) > horizons(&self.before));
-        // Where there is nothing to be given a horizon, late enough for those of before.
+        // If it added none, use a time after all existing horizons.
         new.map_or(Timestamp::new(4_000_000_000_000), |horizon| {
             Timestamp::new(horizon.get() - self.delete_retention_ms())
         })
@@ -91,14 +91,15 @@ impl Cleaning {
         let metadata = std::fs::read_to_string(directory.join("partition.metadata")).unwrap();
         let args = OpenLog {
             topic_id: metadata.rsplit(' ').next().unwrap().parse().expect("a topic id"),
-            // As Kafka had it: those whose records are old are forgotten when the log is opened.
+            // Kafka's setting. With the default, producers with old records expire when the log is
+            // opened.
             producer_id_expiration_ms: i32::MAX.into(),
             ..open_args(&env, &directory, self.settings())
         };
         Log::open(args).expect("Kafka's directory opens")
     }
 
-    /// One round over everything in front of the active segment.
+    /// Runs one round over all segments before the active one.
     fn run(&self) -> Log {
         let mut log = self.open();
         let standing = Standing {
@@ -138,7 +139,8 @@ impl Cleaning {
             compare_segments(&ours[name], kafkas, &format!("{} {name}", self.topic));
         }
         for suffix in [".index", ".timeindex", ".txnindex"] {
-            // Positions are those of compressed bytes, which differ.
+            // Index positions depend on compressed sizes, which differ between codec
+            // implementations.
             if self.topic == "codecs" || suffix == ".index" && ours != kafkas {
                 continue;
             }
@@ -164,7 +166,7 @@ fn cleaned_to(side: &Path, topic: &str) -> Option<Offset> {
     Some(Offset::new(line.parse().unwrap()))
 }
 
-/// Batch by batch and record by record; the bytes too, but for what a codec made.
+/// Compares batch headers and records, and the bytes of uncompressed batches.
 fn compare_segments(ours: &[u8], kafkas: &[u8], name: &str) {
     let (ours, kafkas): (Vec<_>, Vec<_>) = (scan(ours).collect(), scan(kafkas).collect());
     let headers = |batches: &[(usize, StoredBatch<'_>)]| {
@@ -181,7 +183,7 @@ fn compare_segments(ours: &[u8], kafkas: &[u8], name: &str) {
     }
 }
 
-/// The header without length and checksum of the records, which depend on how well a codec does.
+/// The header without its length and CRC, which depend on the codec implementation.
 fn comparable(batch: &StoredBatch<'_>) -> BatchHeader {
     BatchHeader { batch_length: 0, crc: 0, ..batch.header().expect("magic 2") }
 }
@@ -217,7 +219,7 @@ fn a_first_cleaning_leaves_what_kafka_leaves() {
     compare("in", "once");
 }
 
-/// Tombstones and markers that the first one gave a horizon go now.
+/// Tombstones and markers that got a delete horizon in the first cleaning are now removed.
 #[test]
 fn a_second_cleaning_behind_the_delete_horizon_leaves_what_kafka_leaves() {
     compare("in2", "twice");

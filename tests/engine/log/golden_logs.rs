@@ -1,4 +1,4 @@
-//! Partitions written by Apache Kafka, opened by the engine: equal answers, equal files.
+//! Opens partitions written by Apache Kafka and compares query results and files with Kafka's.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,13 +42,13 @@ fn unclean(golden: &Golden, partition: &str) -> StartMode {
     StartMode::Unclean { recovery_point: Offset::new(offset) }
 }
 
-/// Kafka's answers about one partition, out of `expected.json`.
+/// Kafka's results for one partition, from `expected.json`.
 fn answers<'a>(topics: &'a Value, partition: &str) -> &'a Value {
     let (topic, index) = partition.rsplit_once('-').unwrap();
     &topics[topic]["partitions"][index]
 }
 
-/// The same answers from the engine.
+/// Runs the same queries against `log`.
 fn our_answers(log: &Log, questions: &Value) -> Value {
     let view = log.view();
     let stable = view.first_open.unwrap_or(view.log_end);
@@ -105,7 +105,7 @@ fn producers(log: &Log) -> Value {
     producers.collect()
 }
 
-/// Asserts that the engine gives all answers that Kafka gave.
+/// Asserts that `log` returns every result that was recorded from Kafka.
 fn assert_answers(log: &Log, expected: &Value, partition: &str) {
     let ours = our_answers(log, expected);
     for (question, answer) in expected.as_object().expect("answers") {
@@ -165,7 +165,8 @@ fn opening_and_closing_changes_no_file() {
         for (name, bytes) in &before {
             match after.get(name) {
                 Some(now) => assert!(now == bytes, "{partition}/{name}"),
-                // Kafka removes at its next load, too, a snapshot that is neither a segment's nor the newest.
+                // Kafka also deletes, on load, a snapshot that neither matches a segment nor is the
+                // newest.
                 None => assert!(name.ends_with(".snapshot"), "{partition}/{name}"),
             }
         }
@@ -188,7 +189,8 @@ fn rebuilt_indexes_are_kafkas_byte_for_byte() {
         let after = files(&directory);
         for (name, log) in before.iter().filter(|(name, _)| name.ends_with(".log")) {
             let stem = name.trim_end_matches(".log");
-            // Kafka starts the index rhythm anew at each restart, which nothing in the log tells but the leader epoch.
+            // Kafka resets its index interval counter at each restart, which shows in the log only
+            // as a new leader epoch.
             let epochs = scan(log).map(|(_, batch)| batch.leader_epoch());
             let one_life = epochs.collect::<std::collections::BTreeSet<_>>().len() == 1;
             let kinds: &[&str] =
@@ -222,7 +224,7 @@ fn a_killed_directory_recovers_to_what_kafka_recovers_to() {
     let topics = &golden.expected["afterKafkaStart"]["answers"]["topics"];
     for partition in golden.partitions() {
         let expected = answers(topics, &partition);
-        // Kafka's cleaner ran before it was asked about this one.
+        // Kafka's cleaner compacted `compacted-0` before the results were recorded.
         if expected.is_null() || partition == "compacted-0" {
             continue;
         }
@@ -233,7 +235,7 @@ fn a_killed_directory_recovers_to_what_kafka_recovers_to() {
 
 #[test]
 fn messages_of_magic_0_and_1_are_served_as_kafka_serves_them() {
-    // Only the `.log` files were planted: after a clean stop, too, missing indexes are built.
+    // The fixture has only `.log` files. Missing indexes are rebuilt even after a clean shutdown.
     let planted = Golden::unpack("legacy-magic01", "as-planted.tar.gz");
     check_answers(&planted, &planted.expected["asPlanted"]["topics"], |_, _| StartMode::Clean);
     let appended = Golden::unpack("legacy-magic01", "data.tar.gz");
@@ -250,7 +252,7 @@ fn damage_after_a_kill_is_repaired_as_kafka_repairs_it() {
         let mut log = Log::open(args(&golden, &partition, unclean(&golden, &partition))).unwrap();
         let expected = &after["loaded"][&partition];
         assert_eq!(expected["logStartOffset"], log.view().log_start.get(), "{partition}");
-        // Kafka discards the synced batches behind the flipped bit.
+        // Kafka discards the synced batches after the flipped bit; Highwater keeps them.
         if partition == "plain-0" {
             let whole = Golden::unpack("killed-4.4", "data.tar.gz").expected;
             let whole = &whole["afterKafkaStart"]["loaded"][&partition];
@@ -259,8 +261,9 @@ fn damage_after_a_kill_is_repaired_as_kafka_repairs_it() {
         }
         assert_eq!(expected["logEndOffset"], log.view().log_end.get(), "{partition}");
         let answers = answers(&after["answers"]["topics"], &partition);
-        // Kafka's cleaner ran before it was asked about the first; in the second a base offset is flipped to near 2^44, from
-        // where a consumer goes on as its buffers happen to be.
+        // Kafka's cleaner compacted `compacted-0` before the results were recorded. In `timed-0` a
+        // base offset is flipped to about 2^44, and where a consumer resumes depends on its buffer
+        // sizes.
         let comparable = partition != "compacted-0" && partition != "timed-0";
         if !answers.is_null() && comparable {
             assert_answers(&log, answers, &partition);
@@ -269,12 +272,12 @@ fn damage_after_a_kill_is_repaired_as_kafka_repairs_it() {
     }
     let saved = std::fs::read_dir(golden.root()).unwrap().map(|entry| entry.unwrap().file_name());
     let saved = saved.filter(|name| name.to_string_lossy().starts_with("highwater-cut.")).count();
-    assert_eq!(saved, 3, "all that was cut off is kept, but zeros");
+    assert_eq!(saved, 3, "every truncated tail is saved unless it is all zeros");
 }
 
-/// Damage after a clean stop that changes what is served, whoever serves it.
+/// Partitions whose damage loses data on any broker.
 const LOST: [&str; 5] = [
-    "idempotent-0", // the last batch is cut
+    "idempotent-0", // the last batch is truncated
     "txn-0",        // a bit of the last batch is flipped
     "three-1",      // the only `.log` is gone
     "timed-0",      // a bit of a base offset is flipped, which no checksum covers
@@ -292,13 +295,13 @@ fn damage_after_a_clean_stop_loses_only_what_is_lost() {
         if LOST.contains(&partition.as_str()) {
             assert_eq!(kafka[&partition]["logEndOffset"], log.view().log_end.get(), "{partition}");
         } else if !expected.is_null() {
-            // Stricter than Kafka, which serves segments-0 up to 148 only, answers timestamp questions on logappend-0
-            // wrongly and forgets the producers of compacted-0.
+            // Stricter than Kafka, which serves `segments-0` only up to offset 148, returns wrong
+            // timestamp lookups for `logappend-0` and loses the producer state of `compacted-0`.
             assert_answers(&log, expected, &partition);
         }
         log.close().expect("closes");
         let Some(path) = golden.last_log(&partition) else {
-            assert_eq!(partition, "three-1", "its segments are there");
+            assert_eq!(partition, "three-1", "only three-1 has no segment");
             continue;
         };
         let log = std::fs::read(path).unwrap();
@@ -315,12 +318,13 @@ fn a_zero_tail_after_a_clean_stop_is_cut_off() {
     let path = golden.last_log("three-0").expect("a segment");
     let whole = std::fs::read(&path).unwrap();
     std::fs::write(&path, [whole.as_slice(), &[0; 4096]].concat()).unwrap();
-    let log = Log::open(args(&golden, "three-0", StartMode::Clean)).expect("Kafka does not start");
+    let log = Log::open(args(&golden, "three-0", StartMode::Clean))
+        .expect("the log opens, unlike in Kafka");
     assert_answers(&log, &expected, "three-0");
     assert_eq!(std::fs::read(&path).unwrap(), whole);
 }
 
-/// Removes every file of these kinds that lies beside a log.
+/// Removes all files with these extensions from every partition.
 fn remove_all(golden: &Golden, kinds: &[&str]) {
     for partition in golden.partitions() {
         for entry in std::fs::read_dir(golden.directory(&partition)).unwrap() {
@@ -332,8 +336,8 @@ fn remove_all(golden: &Golden, kinds: &[&str]) {
     }
 }
 
-/// Of an emptied batch only its producer is known, and of that producer other batches were cleaned away: a replay of the log
-/// gives less than the snapshot did, to Kafka as well (`log-engine` 1.10).
+/// In this partition the cleaner emptied one batch of a producer and removed others. Replaying the
+/// log yields less producer state than the snapshot had, in Kafka too.
 const NOT_IN_THE_LOG: &str = "compacted-txn-0";
 
 #[test]
@@ -364,7 +368,8 @@ fn what_is_missing_after_a_clean_stop_is_made_anew() {
     }
 }
 
-/// With an index in each of them, the segments of a log are not searched for aborted transactions again.
+/// Every segment gets an index, even an empty one, so that it is not scanned for aborted
+/// transactions again.
 #[test]
 fn lost_transaction_indexes_come_back_as_kafka_had_them() {
     let [kafkas, golden] = [(); 2].map(|()| Golden::unpack("clean-4.4", "data.tar.gz"));
@@ -403,7 +408,8 @@ fn deleted_records_do_not_come_back_without_the_checkpoint() {
     }
 }
 
-/// Epochs that were lost and written anew begin in the midst of the log as well, but not in the midst of their own batches.
+/// A checkpoint that was lost and recreated also starts in the middle of the log, but unlike one
+/// trimmed by DeleteRecords it does not start in the middle of its first epoch.
 #[test]
 fn epochs_that_were_lost_do_not_hide_records() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
@@ -433,7 +439,7 @@ fn lost_epochs_come_back_as_kafka_had_them() {
             std::fs::remove_file(&file).unwrap();
             let mut log = Log::open(args(&golden, partition, StartMode::Clean)).unwrap();
             log.close().unwrap();
-            // No batch tells of an epoch in which nothing was written.
+            // An epoch without batches cannot be recovered from the log.
             kafkas.retain(|entry| entry.start < log.view().log_end);
             assert_eq!(entries(), kafkas, "{fixture} {partition}");
         }

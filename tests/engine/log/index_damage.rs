@@ -1,5 +1,5 @@
-//! Damaged indexes and batch headers after a clean stop: answers stay right or fail, and the files
-//! are rebuilt. The right answers come from the script that wrote the log.
+//! Damaged indexes and batch headers after a clean shutdown: reads return correct results or fail,
+//! and the indexes are rebuilt. Expected results are derived from the script that wrote the log.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ use crate::support::consumer::Skipping;
 use crate::support::logs::{NOW, bytes_of, limit, open, open_args};
 use crate::support::simulated_disk::{SimulatedDisk, Touch};
 
-/// An offset for each letter: `p` a plain record; `a` and `b` records in transactions of two
-/// producers; `A` and `B` their aborts; `C` and `D` their commits.
+/// One letter per offset: `p` is a plain record, `a` and `b` are transactional records of two
+/// producers, `A` and `B` their abort markers, `C` and `D` their commit markers.
 const SCRIPT: &str = "paCaApbaaDpAbpaCpBaCaApppaAbbDaApaCp";
 const DIRECTORY: &str = "/data/t-0";
 
@@ -31,7 +31,7 @@ fn args(disk: &SimulatedDisk) -> OpenLog {
     open_args(&disk.env(1), Path::new(DIRECTORY), settings)
 }
 
-/// Times rise, but for a peak in the middle of the first segment.
+/// Timestamps increase, except for a peak in the middle of the first segment.
 fn time_of(offset: usize) -> i64 {
     NOW.get() + if offset == 7 { 135 } else { 10 * offset as i64 }
 }
@@ -68,7 +68,8 @@ fn overwrite(disk: &SimulatedDisk, file: &Path, bytes: &[u8]) {
     disk.open(file, OpenMode::CreateOrTruncate).unwrap().write_all_at(bytes, 0).unwrap();
 }
 
-/// Emptied, zeroed, overwritten, truncated at every entry, and with one bit flipped in each byte.
+/// Returns damaged variants of a file: truncated at each entry, filled with a constant, and with
+/// single bits flipped in each byte.
 fn harmed(bytes: &[u8], entry_len: usize) -> Vec<Vec<u8>> {
     let truncated = (0..bytes.len()).step_by(entry_len).map(|len| bytes[..len].to_vec());
     let filled = [0, 1, 0x7f, 0xff].map(|byte| vec![byte; bytes.len()]);
@@ -81,7 +82,8 @@ fn harmed(bytes: &[u8], entry_len: usize) -> Vec<Vec<u8>> {
     truncated.chain(filled).chain(flipped).collect()
 }
 
-/// Runs `check` on a copy of the log for each harm to each file of a kind.
+/// Runs `check` on a copy of the log for each damaged variant of each file with the extension
+/// `kind`.
 fn for_each_harm(kind: &str, entry_len: usize, check: impl Fn(&SimulatedDisk, &str)) {
     let disk = written();
     for file in files(&disk, kind) {
@@ -103,7 +105,7 @@ fn committed_of(script: &str, from: usize) -> Vec<i64> {
     script.char_indices().skip(from).filter(is_shown).map(|(at, _)| at as i64).collect()
 }
 
-/// What a `read_committed` consumer is shown that fetches 400 bytes at a time.
+/// Returns the offsets delivered to a `read_committed` consumer that fetches 400 bytes at a time.
 fn consume(view: &LogView, from: usize) -> Vec<i64> {
     let (mut next, mut shown) = (Offset::new(from as i64), Vec::new());
     while next < view.log_end {
@@ -317,6 +319,6 @@ fn a_consumer_near_the_end_pays_for_its_lag_only() {
         assert_eq!(log.view().aborted_between(end.plus(-3), end).unwrap().len(), 2);
         disk.count(Touch::Read) - before
     });
-    // Binary searches of the offset index grow with its logarithm.
+    // Binary searches of the offset index add a logarithmic number of reads.
     assert!(long <= short + 12, "{short} reads, and {long} in a log ten times as long");
 }

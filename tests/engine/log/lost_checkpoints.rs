@@ -1,4 +1,5 @@
-//! Leader epochs and log starts whose checkpoints are lost or old. Kafka's own directories without them are in `golden_logs`.
+//! Lost or stale leader epoch and log start offset checkpoints. `golden_logs` covers the same cases
+//! on Kafka's own directories.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::support::logs::{NOW, open, open_args};
 use crate::support::simulated_disk::SimulatedDisk;
 
 const EPOCHS: &str = "/data/t-0/leader-epoch-checkpoint";
-/// The epoch of each batch. A batch has two records, a segment four batches.
+/// The leader epoch of each batch. A batch has two records and a segment four batches.
 const WRITTEN_IN: [i32; 11] = [0, 0, 0, 0, 0, 0, 2, 2, 4, 4, 4];
 const END: i64 = 22;
 const STARTS: [StartMode; 3] = [
@@ -32,7 +33,7 @@ fn append(log: &mut Log, epoch: i32) {
     log.append(&checked(&bytes), LeaderEpoch::new(epoch), NOW).unwrap();
 }
 
-/// With these lines of `epoch start` in the place of its own.
+/// Writes the log, then replaces its leader epoch checkpoint with these `epoch start_offset` lines.
 fn written_with(epochs: &[&str]) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
@@ -48,7 +49,8 @@ fn start_of(args: &OpenLog) -> i64 {
     open(args).view().log_start.get()
 }
 
-/// As a Kafka leaves it that is killed soon after DeleteRecords: epochs cut, the checkpoint not written yet.
+/// The state of a Kafka killed shortly after DeleteRecords: the leader epochs are trimmed, but the
+/// log start offset is not checkpointed yet.
 #[test]
 fn records_stay_deleted_whose_log_start_is_missing_or_old() {
     let cuts: [(i64, &[&str]); 5] = [
@@ -67,7 +69,8 @@ fn records_stay_deleted_whose_log_start_is_missing_or_old() {
     }
 }
 
-/// Kafka begins a lost list with its next epoch, or in a recovery with the first segment that it reads.
+/// Kafka restarts a lost checkpoint at its next epoch or, during recovery, at the first segment
+/// that it reads.
 #[test]
 fn epochs_that_kafka_has_begun_anew_hide_nothing() {
     for epochs in [&["6 22"][..], &["4 16"], &["2 12", "4 16"], &["0 8", "2 12", "4 16"], &["4 30"]]
@@ -92,7 +95,7 @@ fn lost_epochs_are_made_anew_before_anything_is_appended() {
         removed.remove_file(Path::new(EPOCHS)).unwrap();
         for disk in [emptied, removed] {
             append(&mut open(&OpenLog { start, ..args(&disk) }), 4);
-            let saved = disk.read(Path::new(EPOCHS)).unwrap().expect("it is back");
+            let saved = disk.read(Path::new(EPOCHS)).unwrap().expect("the checkpoint was rebuilt");
             assert_eq!(String::from_utf8(saved).unwrap(), "0\n3\n0 0\n2 12\n4 16\n", "{start:?}");
             assert_eq!(start_of(&OpenLog { start: STARTS[2], ..args(&disk) }), 0, "{start:?}");
         }

@@ -1,6 +1,8 @@
-//! Transaction indexes that were lost, long after their producers were forgotten; and what it costs logs that have lost none.
+//! Transaction indexes that are lost long after their producers expired, and the cost of detecting
+//! this in logs that lost none.
 //!
-//! That indexes come out as Kafka's is in `golden_logs`, cleaning without them in `golden_compaction`, random losses in `transaction_model`.
+//! `golden_logs` compares rebuilt indexes with Kafka's, `golden_compaction` cleans logs without
+//! them, and `transaction_model` removes them at random.
 
 use std::path::{Path, PathBuf};
 
@@ -22,8 +24,9 @@ fn args(disk: &SimulatedDisk) -> OpenLog {
     open_args(&disk.env(1), Path::new(DIRECTORY), settings)
 }
 
-/// An offset for each letter: `p` a plain record, `t` one in a transaction, `C` and `A` its commit and abort. Producers are forgotten
-/// at once, so that no snapshot knows of a transaction that has ended.
+/// Writes one offset per letter: `p` is a plain record, `t` a transactional one, `C` and `A` a
+/// commit and an abort marker. Producers expire immediately, so no snapshot records a completed
+/// transaction.
 fn write(log: &mut Log, script: &str) {
     for letter in script.chars() {
         let sender = Sender { id: 9, epoch: 0, sequence: 0, transactional: true };
@@ -71,7 +74,7 @@ fn recover(disk: &SimulatedDisk, synced: &str) -> Log {
     open(&OpenLog { start, ..args(disk) })
 }
 
-/// First offsets of what is listed for the record at `offset`.
+/// Returns the first offsets of the aborted transactions listed for the record at `offset`.
 fn aborted_at(log: &Log, offset: i64) -> Vec<i64> {
     let aborted = log.view().aborted_between(Offset::new(offset), Offset::new(offset + 1));
     aborted.unwrap().iter().map(|aborted| aborted.first_offset.get()).collect()
@@ -109,7 +112,7 @@ fn what_is_written_before_anybody_reads_does_not_hide_the_loss() {
         let disk = without_indexes("tAp");
         let mut log = open(&args(&disk));
         write(&mut log, more);
-        // A producer that is remembered.
+        // A producer that does not expire.
         log.append(&checked(&marker(7, 0, true, NOW.get())), LeaderEpoch::new(0), NOW).unwrap();
         log.take_interim_snapshot();
         let killed = recover(&disk.copy(), "tAp");
@@ -150,7 +153,10 @@ fn a_log_without_transactions_is_looked_at_once_and_gets_no_index() {
     assert_eq!(aborted_at(&log, 1), [0; 0]);
     assert_eq!(reads_of(&disk, || aborted_at(&log, 1)), 0);
     write(&mut log, "p");
-    assert!(!log.view().may_have_aborted(Offset::new(6)), "who follows the end asks no file");
+    assert!(
+        !log.view().may_have_aborted(Offset::new(6)),
+        "a read at the log end needs no file access"
+    );
     log.close().unwrap();
     assert!(files(&disk, "txnindex").is_empty());
 }
@@ -165,7 +171,7 @@ fn readers_of_a_log_where_all_was_committed_here_ask_no_file() {
     log.close().unwrap();
     assert!(log.active_base() > Offset::ZERO);
     assert!(!log.view().may_have_aborted(Offset::ZERO));
-    // After a start the empty indexes may have been emptied: they are verified, once.
+    // After startup an empty index may be a truncated one, so each is verified once.
     let log = open(&args(&disk));
     assert!(!log.view().may_have_aborted(log.view().log_end));
     assert_eq!(aborted_at(&log, 0), [0; 0]);

@@ -1,4 +1,5 @@
-//! The engine of one partition: against models, against what Apache Kafka wrote, and under power cuts.
+//! The partition log, tested against models, against files written by Apache Kafka, and under power
+//! cuts.
 
 mod append;
 mod compaction;

@@ -1,4 +1,5 @@
-//! A recovery of a small log writes nothing, unless something on disk tells of batches that are gone. Random power cuts are in `crash`.
+//! Recovery of a small log writes nothing unless an index or snapshot refers to lost batches.
+//! Random power cuts are tested in `crash`.
 
 use std::path::{Path, PathBuf};
 
@@ -33,7 +34,7 @@ fn written() -> (SimulatedDisk, Log) {
     (disk, log)
 }
 
-/// As the broker does it: what is kept is synced before anybody sees it.
+/// Recovers the log and, like the broker, syncs it before it is served.
 fn recover(disk: &SimulatedDisk, recovery_point: i64) -> Log {
     let start = StartMode::Unclean { recovery_point: Offset::new(recovery_point) };
     let mut log = open(&OpenLog { start, ..args(disk) });
@@ -67,7 +68,7 @@ fn what_only_the_page_cache_had_is_on_disk_before_it_is_served() {
     }
 }
 
-/// The power went during a stop, and the log has lost its last batch without a trace of its own.
+/// Simulates a power cut during shutdown that removed the last batch and left no torn tail.
 #[test]
 fn no_file_is_left_that_tells_of_a_batch_that_is_gone() {
     let beside = [path(0, "index"), path(0, "timeindex"), path(RECORDS, "snapshot")];

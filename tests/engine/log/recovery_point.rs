@@ -1,4 +1,5 @@
-//! A recovery reads what lies above the recovery point, not all of its segment. Random power cuts are in `crash`.
+//! Recovery scans only the data above the recovery point, not the whole segment. Random power cuts
+//! are tested in `crash`.
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -13,9 +14,9 @@ use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::logs::{NOW, open, open_args};
 use crate::support::simulated_disk::SimulatedDisk;
 
-/// More than 1 MiB.
+/// Together more than 1 MiB.
 const BATCHES: i32 = 400;
-/// Behind an aborted record, its marker and the batches.
+/// After an aborted record, its marker and [`BATCHES`] batches.
 const END: Offset = Offset::new(2 + BATCHES as i64);
 
 fn args(disk: &SimulatedDisk) -> OpenLog {
@@ -35,7 +36,7 @@ fn append(log: &mut Log, bytes: &[u8]) -> Appended {
     log.append(&checked(bytes), LeaderEpoch::new(0), NOW).unwrap()
 }
 
-/// Synced up to [`END`], and about to be checkpointed.
+/// Returns a log synced up to [`LOG_END_OFFSET`], with the snapshot that precedes a checkpoint.
 fn filled() -> (SimulatedDisk, Log) {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
@@ -72,7 +73,7 @@ fn recover(disk: &SimulatedDisk, recovery_point: Offset) -> (Log, Scanned) {
     (Log::open_watched(OpenLog { start, ..args(disk) }, &scanned).unwrap(), scanned)
 }
 
-/// A recovery, and what a first reader of committed records sets off.
+/// Recovers the log and triggers the index rebuild that the first `read_committed` fetch would.
 fn repair(disk: &SimulatedDisk, recovery_point: Offset) -> Log {
     let (mut log, _) = recover(disk, recovery_point);
     log.view().aborted_between(Offset::ZERO, END).unwrap();
@@ -132,14 +133,14 @@ fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
     let (killed, _) = filled();
     let files = ["log", "index", "timeindex", "txnindex"].map(|kind| path(Offset::ZERO, kind));
     for file in files.iter().chain([&path(END, "snapshot")]) {
-        for damage in ["none", "removed", "cut", "zeros behind", "zeros at the end"] {
+        for damage in ["none", "removed", "truncated", "zeros appended", "zeros at the end"] {
             let disk = killed.copy();
             let opened = disk.open(file, OpenMode::Existing).unwrap();
             let len = opened.len().unwrap();
             match damage {
                 "removed" => disk.remove_file(file).unwrap(),
-                "cut" => opened.set_len(len - 24).unwrap(),
-                "zeros behind" => opened.set_len(len + 4_080).unwrap(),
+                "truncated" => opened.set_len(len - 24).unwrap(),
+                "zeros appended" => opened.set_len(len + 4_080).unwrap(),
                 "zeros at the end" => {
                     opened.write_all_at(&vec![0; len as usize / 2], len.div_ceil(2)).unwrap()
                 }
@@ -189,7 +190,7 @@ fn a_power_cut_in_a_repair_leaves_nothing_half_made_to_be_trusted() {
     }
 }
 
-/// Kafka leaves such a segment without a transaction index.
+/// Kafka writes no transaction index for such a segment.
 #[test]
 fn an_abort_without_records_is_no_sign_of_a_lost_index() {
     for has_records in [false, true] {

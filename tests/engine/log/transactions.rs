@@ -1,4 +1,4 @@
-//! Who may write in a transaction, and what its end does to a log.
+//! Transaction verification on append, and the effect of transaction markers on a log.
 
 use highwater::config::TopicSettings;
 use highwater::log::{Admission, AppendError, Appended, JoinGuard, Log, StaleEpoch};
@@ -27,7 +27,7 @@ impl World {
         Self { log: open(&args), _directory: directory }
     }
 
-    /// Producer 7 asks to be let in.
+    /// Starts transaction verification for producer 7.
     fn begin(
         &mut self,
         epoch: i16,
@@ -50,7 +50,7 @@ impl World {
 
     /// Begins a transaction with two records.
     fn join(&mut self, epoch: i16, sequence: i32, version: TransactionVersion) {
-        let guard = self.begin(epoch, sequence, version).expect("it is not open");
+        let guard = self.begin(epoch, sequence, version).expect("the transaction is not open yet");
         self.send((epoch, sequence), true, Admission::Joined(guard)).unwrap();
     }
 
@@ -85,7 +85,7 @@ fn a_transaction_opens_where_the_coordinator_was_asked_and_goes_on_without() {
     let guard = world.begin(0, 0, V1).unwrap();
     refused!(world.send((0, 0), true, OPEN), InvalidTransactionState);
     world.send((0, 0), true, Admission::Joined(guard)).unwrap();
-    assert_eq!(world.begin(0, 2, V1), None, "it is open");
+    assert_eq!(world.begin(0, 2, V1), None, "the transaction is already open");
     world.send((0, 2), true, OPEN).unwrap();
     assert_eq!(world.first_unstable(), Some(0));
 }
@@ -246,7 +246,7 @@ fn deleting_its_first_records_does_not_release_an_open_transaction() {
     world.end(abort(0, 1, V1)).unwrap();
     assert_eq!(world.first_unstable(), None);
     let aborted = world.log.view().aborted_between(Offset::new(2), Offset::new(5)).unwrap();
-    assert_eq!(aborted.len(), 1, "what is left of it is skipped");
+    assert_eq!(aborted.len(), 1, "its remaining records are listed as aborted");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The journal under holes, failed syncs and exhausted resources.
+//! The metadata log with holes, failed syncs and resource exhaustion.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn resume(disk: &SimulatedDisk) -> Journal {
     Journal::resume(Arc::new(disk.clone()), DIRECTORY.into(), loaded, LeaderEpoch::new(1)).unwrap()
 }
 
-/// One append of so many batches of one record.
+/// Appends `batches` single-record batches in one write.
 fn append(journal: &mut Journal, batches: usize, time: i64) -> Result<(), AppendError> {
     let mut writer = journal.writer(Timestamp::new(time));
     let value = Versioned { version: 0, record: MetadataRecord::NoOp }.encode();
@@ -32,7 +32,7 @@ fn append(journal: &mut Journal, batches: usize, time: i64) -> Result<(), Append
     journal.append(&writer, Timestamp::new(time))
 }
 
-/// The end offset that a start would continue at, or why it is refused.
+/// Returns the log end offset at which startup would resume, or the startup error.
 fn start(disk: &SimulatedDisk) -> Result<i64, String> {
     let serving = Serving {
         node_id: BrokerId::new(1),

@@ -1,4 +1,5 @@
-//! Metadata logs written by Apache Kafka 3.9, 4.3 and 4.4: read, compared with Kafka's own answers, written again.
+//! Metadata logs written by Apache Kafka 3.9, 4.3 and 4.4 are loaded, compared with the results
+//! recorded from Kafka, and written back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -35,7 +36,7 @@ fn open(golden: &MetadataLog, snapshot_after_bytes: u64) -> MetadataStore {
     MetadataStore::open(args).unwrap()
 }
 
-/// Kafka's answers: those of the running broker before a clean stop, or after the start that followed a kill.
+/// Kafka's results, recorded before a clean shutdown or after the restart that followed a kill.
 fn answers(golden: &MetadataLog) -> &Value {
     let after_kill = &golden.expected["afterKafkaStart"]["answers"];
     if after_kill.is_null() { golden.expected } else { after_kill }
@@ -58,7 +59,7 @@ fn every_record_is_written_again_as_kafka_wrote_it() {
     }
 }
 
-/// Segments and snapshots of the metadata log, and the formatter's checkpoint.
+/// The segments and snapshots of the metadata log, and the bootstrap checkpoint.
 fn record_files(golden: &MetadataLog) -> Vec<PathBuf> {
     let listed = std::fs::read_dir(golden.directory()).unwrap();
     let mut paths: Vec<PathBuf> = listed.map(|entry| entry.unwrap().path()).collect();
@@ -70,7 +71,8 @@ fn record_files(golden: &MetadataLog) -> Vec<PathBuf> {
     paths
 }
 
-/// Decodes and encodes all records of a file, and compares; the number of data records.
+/// Asserts that every record in a file re-encodes to the same bytes. Returns the number of data
+/// records.
 fn rewrite_records(bytes: &[u8]) -> usize {
     let mut batches = scan(bytes);
     let mut records = 0;
@@ -103,7 +105,7 @@ fn topics_ids_partitions_and_configs_are_those_that_kafka_answers() {
         let names: Vec<&str> = expected.keys().map(String::as_str).collect();
         let mut found: Vec<&str> = image.topics.keys().map(TopicName::as_str).collect();
         found.sort_unstable();
-        // After the kill the cluster went on: internal topics may have been created since.
+        // Kafka kept running after the restart and may have created more internal topics.
         found.retain(|name| fixture != "killed-4.4" || names.contains(name));
         assert_eq!(found, names, "{fixture}");
         for (name, answer) in expected {
@@ -134,7 +136,8 @@ fn features_voters_and_what_else_is_kept_are_those_that_kafka_answers() {
         assert_eq!(kept(|key| matches!(key, OpaqueKey::Acl(_))), acls);
         let quotas = golden.expected["quotas"].as_object().unwrap().len();
         assert_eq!(kept(|key| matches!(key, OpaqueKey::Quota(..))), quotas);
-        // Kafka itself answers only one of alice's two credentials after a restart: see the README of the golden data.
+        // After a restart Kafka reports only one of alice's two credentials, although both are in
+        // its log.
         assert_eq!(kept(|key| matches!(key, OpaqueKey::Scram(user, _) if user == "alice")), 2);
         assert_eq!(kept(|key| matches!(key, OpaqueKey::Scram(user, _) if user != "alice")), 0);
     }
@@ -155,7 +158,8 @@ fn configs_of_other_resources_are_those_that_kafka_answers() {
     assert_eq!(node["max.connections.per.ip"], "500");
 }
 
-/// Three lives of a broker: each start and each stop raised the epochs, so the last data are of epoch 4 and the stop is 5.
+/// The broker ran three times. Each startup and shutdown bumped the leader epoch, so the last data
+/// has epoch 4 and the final shutdown epoch 5.
 #[test]
 fn a_clean_stop_left_every_partition_without_a_leader_in_its_sixth_epoch() {
     for (fixture, isr, elr) in [("clean-4.4", 0, 1), ("clean-4.3", 0, 1), ("clean-3.9", 1, 0)] {
@@ -240,7 +244,8 @@ fn a_snapshot_of_ours_loses_nothing() {
     }
 }
 
-/// Alice and bob got credentials of one mechanism and bob's was removed: a Kafka that replays that forgets alice's.
+/// Alice and bob had credentials for the same SCRAM mechanism, and bob's was removed. When Kafka
+/// replays that removal, it drops alice's too.
 #[test]
 fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
     for fixture in FIXTURES {
@@ -249,7 +254,7 @@ fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
         let store = open(&golden, u64::MAX);
         store.settle().unwrap();
         let expected = store.image();
-        // As a kill would leave it.
+        // Drop the store without closing it, as in a crash.
         drop(store);
         let given_back = load(&golden);
         assert!(!given_back.misleads_kafka, "{fixture}");
@@ -258,7 +263,11 @@ fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
         let store = open(&golden, u64::MAX);
         store.settle().unwrap();
         drop(store);
-        assert_eq!(load(&golden).snapshot, given_back.snapshot, "{fixture}: one is enough");
+        assert_eq!(
+            load(&golden).snapshot,
+            given_back.snapshot,
+            "{fixture}: no second snapshot is written"
+        );
     }
 }
 
@@ -291,7 +300,7 @@ fn acls_users_quotas_tokens_and_configs_are_given_back_byte_for_byte() {
     }
 }
 
-/// Values of all records in batches.
+/// Returns the values of all records in the batches.
 fn record_values(bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut values = Vec::new();
     for (_, stored) in scan(bytes) {

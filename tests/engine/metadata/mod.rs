@@ -1,4 +1,5 @@
-//! The metadata log: what Apache Kafka wrote, opening it in every state, changes and their durability.
+//! The metadata log: compatibility with Apache Kafka's files, opening, changes and their
+//! durability.
 
 mod damage;
 mod golden;

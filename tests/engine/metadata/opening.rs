@@ -1,4 +1,4 @@
-//! Which metadata logs are opened, which are refused, and what the refusal says.
+//! Which metadata logs can be opened, and the errors for those that cannot.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,10 +25,11 @@ fn open(root: &Path) -> Result<MetadataStore, String> {
 }
 
 fn refusal(root: &Path) -> String {
-    open(root).expect_err("it must not be opened")
+    open(root).expect_err("opening must fail")
 }
 
-/// A formatted directory whose metadata log `write` writes; its directory id.
+/// Creates a formatted directory whose metadata log is built by `write`, which receives the
+/// directory id.
 fn by_hand(write: impl FnOnce(&mut BatchWriter, DirectoryId)) -> TempDir {
     let root = TempDir::new().unwrap();
     let directory = LogDirectory::open(&Env::system(), root.path(), NODE, None).unwrap();
@@ -77,7 +78,8 @@ fn a_quorum_of_several_voters_is_refused() {
     }
 }
 
-/// The record that names the voters goes when Kafka cleans the log; the file beside it stays.
+/// Kafka eventually deletes the segment with the record that lists the voters, but `quorum-state`
+/// remains.
 #[test]
 fn a_static_quorum_that_only_quorum_state_names_is_refused_too() {
     let root = by_hand(|batches, _| data(batches, vec![level(14)]));
@@ -153,7 +155,7 @@ fn a_metadata_transaction_that_never_ended_has_no_effect_then_or_later() {
         let image = open(root.path()).unwrap().image();
         assert!(image.topic("before").is_some());
         assert!(image.topic("within").is_none());
-        assert!(!image.broker(NODE).unwrap().fenced, "later records count again");
+        assert!(!image.broker(NODE).unwrap().fenced, "later records take effect");
     }
 }
 
@@ -170,7 +172,8 @@ fn an_ended_metadata_transaction_counts_and_an_aborted_one_does_not() {
     assert!(image.topic("b").is_none());
 }
 
-/// What Kafka 4.3's formatter leaves: identity, `bootstrap.checkpoint`, and a checkpoint at 0 with the voters.
+/// The layout of Kafka 4.3's formatter: `meta.properties`, `bootstrap.checkpoint`, and a checkpoint
+/// at offset 0 with the voters.
 #[test]
 fn a_directory_that_kafka_formatted_and_never_started_keeps_its_levels_and_voters() {
     let golden = MetadataLog::copy("clean-4.3");
@@ -196,7 +199,7 @@ fn load(root: &Path) -> highwater::metadata::Image {
     journal::load(&Disk, &root.join("__cluster_metadata-0"), "").unwrap().image
 }
 
-/// Bytes of the log that Kafka left when it was killed, and where its batches begin.
+/// Returns a new directory, the metadata log of a killed Kafka, and the positions of its batches.
 fn kafkas_log() -> (TempDir, Vec<u8>, Vec<usize>) {
     let golden = MetadataLog::copy("killed-4.4");
     let root = TempDir::new().unwrap();
@@ -218,7 +221,7 @@ fn a_torn_last_batch_is_cut_off_wherever_it_is_torn() {
     for end in (last..bytes.len()).step_by(7) {
         fs::write(root.path().join(LOG), &bytes[..end]).unwrap();
         let image = load(root.path());
-        assert_eq!(image.end_offset.get(), first_offset(&bytes, last), "cut at {end}");
+        assert_eq!(image.end_offset.get(), first_offset(&bytes, last), "truncated at {end}");
     }
     fs::write(root.path().join(LOG), &bytes[..bytes.len() - 1]).unwrap();
     drop(open(root.path()).unwrap());
@@ -231,7 +234,7 @@ fn a_torn_last_batch_is_cut_off_wherever_it_is_torn() {
 fn a_flipped_bit_anywhere_in_a_batch_before_the_last_is_refused() {
     let (root, bytes, starts) = kafkas_log();
     let (batch, next) = (starts[starts.len() / 2], starts[starts.len() / 2 + 1]);
-    // No checksum covers the leader epoch.
+    // The CRC does not cover the leader epoch.
     let epoch = batch + 12..batch + 16;
     for at in (batch..next).step_by(5).filter(|at| !epoch.contains(at)) {
         let mut flipped = bytes.clone();
@@ -243,7 +246,7 @@ fn a_flipped_bit_anywhere_in_a_batch_before_the_last_is_refused() {
     }
 }
 
-/// Splits the log in two segments; the path of the second.
+/// Splits the log into two segments and returns the path of the second.
 fn split(root: &Path, bytes: &[u8], at: usize) -> PathBuf {
     let name = format!("__cluster_metadata-0/{:020}.log", first_offset(bytes, at));
     fs::write(root.join(LOG), &bytes[..at]).unwrap();
@@ -307,7 +310,7 @@ fn a_snapshot_without_its_end_is_refused() {
     for cut in [whole.len() - 1, whole.len() - 80, 100, 0] {
         fs::write(snapshot.as_ref().unwrap(), &whole[..cut]).unwrap();
         let text = refusal(root.path());
-        assert!(text.contains("not complete"), "cut at {cut}: {text}");
+        assert!(text.contains("not complete"), "truncated at {cut}: {text}");
     }
     fs::write(snapshot.unwrap(), &whole).unwrap();
     open(root.path()).unwrap();

@@ -1,4 +1,4 @@
-//! The metadata store against a model, through restarts and power cuts.
+//! Model test of the metadata store across restarts and power cuts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,7 +24,8 @@ fn try_open(disk: &SimulatedDisk, seed: u64, snapshot_after: u64) -> Result<Meta
     MetadataStore::open(args).map_err(|e| e.to_string())
 }
 
-/// What the store must show: topics with their ids, partition counts and overrides, cluster defaults, producer ids.
+/// The expected state: topics (id, partition count, config overrides), cluster defaults and the
+/// next producer id.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     topics: BTreeMap<String, (TopicId, usize, BTreeMap<String, String>)>,
@@ -44,7 +45,7 @@ enum Change {
     Grow {
         name: String,
     },
-    /// Sets or deletes a config of a topic and the cluster's default of it, in one change.
+    /// Sets or deletes both a topic config and its cluster default in a single change.
     Configure {
         name: String,
         value: Option<String>,
@@ -69,7 +70,8 @@ impl Change {
         }
     }
 
-    /// Asks the store for it; `false` if it must be refused in the state of `model` and was.
+    /// Applies the change to the store. Returns `false` if the store rejected it, as `model`
+    /// predicts.
     fn make(&self, store: &MetadataStore, model: &Model) -> Result<bool, MetadataError> {
         match (self.ask(store, model), self.is_possible(model)) {
             (Err(MetadataError::Journal(e)), _) => Err(MetadataError::Journal(e)),
@@ -143,7 +145,7 @@ impl Model {
         }
     }
 
-    /// The model after a change that is possible; ids of new topics are those that the store shows.
+    /// Returns the model after a valid change. The ids of new topics are taken from `actual`.
     fn after(&self, change: &Change, shown: &Self) -> Self {
         let mut model = self.clone();
         match change {
@@ -172,7 +174,7 @@ impl Model {
         model
     }
 
-    /// Makes a random change and checks that the store shows it.
+    /// Applies a change and asserts that the store matches the model.
     fn step(&mut self, store: &MetadataStore, change: &Change) -> Result<(), MetadataError> {
         if change.make(store, self)? {
             *self = self.after(change, &Self::of(store));
@@ -211,7 +213,7 @@ fn a_power_cut_loses_no_acknowledged_change() {
         let mut model = Model::default();
         for life in 0..4 {
             let store = try_open(&disk, seed * 100 + life, 1500).unwrap();
-            assert_eq!(Model::of(&store), model, "life {life}");
+            assert_eq!(Model::of(&store), model, "run {life}");
             for _ in 0..below(&random, 12) {
                 model.step(&store, &Change::random(&random)).unwrap();
             }
@@ -223,7 +225,7 @@ fn a_power_cut_loses_no_acknowledged_change() {
     }
 }
 
-/// The disk breaks in the middle of a start or of a change, then the power goes.
+/// The disk fails during startup or a change, and then the power is cut.
 #[test]
 fn a_failing_disk_ends_the_store_and_tears_no_change() {
     for seed in 0..300 {
@@ -237,7 +239,7 @@ fn a_failing_disk_ends_the_store_and_tears_no_change() {
             let mut changes = (0..100).map(|_| Change::random(&random));
             in_flight = changes.find(|change| model.step(&store, change).is_err());
             assert!(in_flight.is_some(), "the disk failed");
-            assert_eq!(Model::of(&store), model, "a change that failed is not shown");
+            assert_eq!(Model::of(&store), model, "a failed change must not be visible");
             let again = store.allocate_producer_ids();
             assert!(matches!(again, Err(MetadataError::Journal(_))));
         }
@@ -307,7 +309,7 @@ fn changes_of_many_threads_are_all_made_and_each_listener_sees_them_in_order() {
 fn a_thousand_partitions_are_one_append() {
     let disk = SimulatedDisk::new();
     let store = try_open(&disk, 1, u64::MAX).unwrap();
-    // One write and one sync, and not one more.
+    // Allow exactly one write and one sync.
     disk.fail_after(2);
     let name = TopicName::new("wide").unwrap();
     let topic = NewTopic { name, partitions: vec![vec![NODE]; 1000], configs: vec![] };

@@ -1,4 +1,5 @@
-//! `highwater check` on directories that Apache Kafka left: what it finds, and that it writes nothing.
+//! `highwater check` on directories written by Apache Kafka: what it reports, and that it modifies
+//! nothing.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +11,8 @@ use serde_json::Value;
 use crate::support::contents::everything;
 use crate::support::golden::Golden;
 
-/// The answer, and whether everything would be served.
+/// Returns the command's output and whether it succeeded, which means that every partition can be
+/// served.
 fn check(directories: &[&Path], more: &[&str]) -> (String, bool) {
     let words = ["highwater", "check", "--set=highwater.allow.unenforced.acls=true"].into_iter();
     let words = words.chain(directories.iter().map(|path| path.to_str().unwrap()));
@@ -61,7 +63,7 @@ fn what_kafka_says_of_the_cluster_is_found() {
         assert_eq!(metadata["features"], kafka["cluster"]["finalizedFeatures"]);
         assert_eq!(metadata["acls"], kafka["acls"].as_array().unwrap().len());
         assert_eq!(metadata["quotas"], kafka["quotas"].as_object().unwrap().len());
-        // Kafka lost one of alice's two at its restart; both are in its log.
+        // Kafka lost one of alice's two credentials at its restart; its metadata log has both.
         assert_eq!(metadata["scramCredentials"], 2);
         let topics = kafka["topics"].as_object().unwrap();
         assert_eq!(metadata["topics"], topics.len());
@@ -99,7 +101,7 @@ fn damage_is_named_with_what_a_start_would_do() {
     for words in [
         "stopped cleanly",
         "idempotent-0: 00000000000000000000.log, bytes 1367 to 1431: offsets 17 to 17 are damaged",
-        // In the middle of a segment, where a start reads nothing.
+        // Damage in the middle of a segment, which startup does not read.
         "plain-0: 00000000000000000000.log, bytes",
         "timed-0: 00000000000000000000.log, bytes",
         "cut 128 bytes off the end of",
@@ -132,7 +134,7 @@ fn one_bad_partition_is_named_and_the_others_are_served() {
     assert!(found["notServed"][0].as_str().unwrap().starts_with("plain-0: "), "{found:#}");
 }
 
-/// Kafka takes the whole log directory offline for it.
+/// Kafka takes the whole log directory offline in this case.
 #[test]
 fn a_damaged_checkpoint_of_epochs_is_a_repair() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");

@@ -1,4 +1,5 @@
-//! Directories that Apache Kafka left, taken over by a whole broker: what librdkafka reads of them is what Kafka answered.
+//! Starts a broker on directories written by Apache Kafka and compares what librdkafka consumes
+//! with the results recorded from Kafka.
 
 use std::time::Duration;
 
@@ -17,12 +18,12 @@ use crate::support::golden::Golden;
 use crate::support::raw::Connection;
 use crate::support::serving::serve;
 
-/// An answer that takes longer does not come.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Kafka's cleaner ran between its start and its answers.
+/// Kafka's cleaner compacted this topic after startup, before the results were recorded.
 const CLEANED_SINCE: &str = "compacted";
-/// A bit of a base offset is flipped, which no checksum covers: where a consumer goes on is as its buffers happen to be.
+/// This topic has a flipped bit in a base offset, which the CRC does not cover. Where a consumer
+/// resumes depends on its buffer sizes.
 const FLIPPED_OFFSET: &str = "timed";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,18 +40,20 @@ async fn records_of_every_release_are_read_as_kafka_served_them() {
 async fn damage_after_a_kill_is_served_as_kafka_serves_it() {
     let golden = Golden::unpack("torn-4.4", "data.tar.gz");
     let mut topics = kafkas_answers(&golden.expected)["topics"].clone();
-    // Kafka discards synced records of the first and assigns the offsets of both again.
+    // Kafka discards synced records of the first partition and reuses offsets of both.
     for (topic, index) in [("plain", "0"), ("three", "1")] {
         topics[topic]["partitions"].as_object_mut().unwrap().remove(index).unwrap();
     }
     assert!(served_as(&golden, topics, &[CLEANED_SINCE, FLIPPED_OFFSET]).await >= 24);
 }
 
-/// Damage after a clean stop that changes what is served, whoever serves it: a batch cut, a bit flipped, a file gone.
+/// Partitions whose damage loses data on any broker: a truncated batch, a flipped bit, a missing
+/// file.
 const LOST: [&str; 5] = ["idempotent-0", "txn-0", "three-1", "timed-0", "plain-0"];
 
-/// Kafka appends behind a torn or garbage tail so that its consumers fail, serves `segments-0` in part, answers times of
-/// `logappend-0` wrongly, and does not start at all with zeros behind the last batch.
+/// Stricter than Kafka, which appends after a torn or garbage tail so that its consumers fail,
+/// serves only part of `segments-0`, returns wrong timestamp lookups for `logappend-0`, and does
+/// not start if zeros follow the last batch.
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_after_a_clean_stop_loses_only_what_is_lost() {
     let mut topics = Golden::unpack("clean-4.4", "data.tar.gz").expected["topics"].clone();
@@ -64,7 +67,7 @@ async fn damage_after_a_clean_stop_loses_only_what_is_lost() {
     assert!(served_as(&golden, topics, &[]).await >= 24);
     let kafka = &golden.expected["afterKafkaStart"]["loaded"];
     let running = serve(golden.root()).await;
-    // These end below their recovery point; Kafka assigns the lost offsets again.
+    // Two logs end below their recovery point and stay offline. Kafka reuses the lost offsets.
     let mut offline = crate::support::serving::open_all(&running);
     offline.sort();
     assert_eq!(offline.len(), 2, "{offline:?}");
@@ -84,7 +87,8 @@ async fn damage_after_a_clean_stop_loses_only_what_is_lost() {
     running.stop().await.unwrap();
 }
 
-/// Asked for as bytes: librdkafka 2.12, which these tests have, reads such messages of no broker, Kafka included (2.16 does).
+/// Uses raw Fetch requests: librdkafka 2.12, which these tests link, cannot read such messages from
+/// any broker, including Kafka (2.16 can).
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_magic_0_and_1_are_served_as_they_are_stored() {
     for (archive, state) in
@@ -110,7 +114,7 @@ async fn messages_of_magic_0_and_1_are_served_as_they_are_stored() {
     }
 }
 
-/// All of the only partition of a topic.
+/// Fetches the whole of a single-partition topic.
 fn fetch(address: &str, topic: &str) -> PartitionData {
     let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
     let name = TopicName(StrBytes::from_string(topic.to_owned()));
@@ -130,13 +134,14 @@ fn put_behind(golden: &Golden, partition: &str, bytes: &[u8]) {
     std::fs::write(&last, [&whole, bytes].concat()).unwrap();
 }
 
-/// Those of the running broker before a clean stop, or after the start that followed.
+/// Kafka's results, recorded before a clean shutdown or after the restart that followed a kill.
 fn kafkas_answers(expected: &Value) -> &Value {
     let after_kill = &expected["afterKafkaStart"]["answers"];
     if after_kill.is_null() { expected } else { after_kill }
 }
 
-/// Serves a directory, compares what a consumer reads with Kafka's answers, and stops; how many answers there were.
+/// Serves a directory and compares what a consumer reads with Kafka's results. Returns the number
+/// of comparisons.
 async fn served_as(golden: &Golden, topics: Value, left_out: &'static [&str]) -> usize {
     let running = serve(golden.root()).await;
     let address = running.addresses()[0].to_string();
@@ -194,14 +199,14 @@ fn compare_partition(
     assert_eq!(read(consumer, topic, partition), expected, "{topic}-{partition} {level}");
 }
 
-/// Number and digest of all records, as `tests/golden/README.md` defines it.
+/// Returns the count and digest of all records, as defined in `tests/golden/README.md`.
 fn read(consumer: &BaseConsumer, topic: &str, partition: i32) -> Value {
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(topic, partition, Offset::Beginning).unwrap();
     consumer.assign(&assignment).unwrap();
     let (mut count, mut digest) = (0, Sha256::new());
     loop {
-        match consumer.poll(WITHIN).expect("an answer in time") {
+        match consumer.poll(WITHIN).expect("a message before the timeout") {
             Ok(message) => {
                 count += 1;
                 put_message(&mut digest, &message);

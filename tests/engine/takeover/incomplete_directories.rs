@@ -1,4 +1,5 @@
-//! Whole brokers on directories that a killed Kafka left incomplete: served, and given back so that Kafka sets nothing aside.
+//! Starts a broker on partition directories that a killed Kafka left incomplete. They must be
+//! served, and completed so that Kafka does not treat them as strays after a rollback.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +11,8 @@ use serde_json::Value;
 use crate::support::golden::Golden;
 use crate::support::serving::{open_all, serve};
 
-/// Partitions with records, and how the file that says whose they are was left; `None`: not at all.
+/// Non-empty partitions and the contents of their `partition.metadata`; `None` if the file is
+/// missing.
 const LEFT: [(&str, Option<&[u8]>); 3] =
     [("plain-0", None), ("txn-0", Some(b"")), ("idempotent-0", Some(b"version: 0\ntopic"))];
 

@@ -1,4 +1,5 @@
-//! Starting in place on a directory of Apache Kafka: what is found, served, mended and refused.
+//! In-place migration from an Apache Kafka directory: checking, serving, repairing and rejecting
+//! it.
 
 mod check;
 mod golden;

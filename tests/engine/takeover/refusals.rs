@@ -1,4 +1,5 @@
-//! What a start refuses before it has changed anything: each by its name, with the way out, and every byte as it was.
+//! Directories that startup rejects. The error must name the cause and the remedy, and no file may
+//! change.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +24,7 @@ const HERE: DirectoryId = Uuid::from_bytes([3; 16]);
 const ELSEWHERE: DirectoryId = Uuid::from_bytes([4; 16]);
 const TOPIC: Uuid = Uuid::from_bytes([9; 16]);
 
-/// A node's directory, stopped cleanly, with this metadata.
+/// Creates the directory of a cleanly shut down node with these metadata records.
 fn node(records: Vec<MetadataRecord>) -> TempDir {
     node_with(&[ControlRecord::KraftVersion(1), voters(&[NODE])], records)
 }
@@ -111,7 +112,8 @@ fn settings(directories: &[&Path], more: &[(&str, &str)]) -> BrokerSettings {
     load(sources).unwrap().settings
 }
 
-/// The text of the refusal; the directories are as they were, whoever tries.
+/// Returns the startup error. Asserts that the preflight check and a real startup fail with the
+/// same error and modify nothing.
 fn refusal(directories: &[&Path], more: &[(&str, &str)]) -> String {
     let before: Vec<_> = directories.iter().map(|path| everything(path)).collect();
     let settings = settings(directories, more);
@@ -120,7 +122,7 @@ fn refusal(directories: &[&Path], more: &[(&str, &str)]) -> String {
     let started = runtime.block_on(start(StartArgs { env: Env::system(), settings }));
     assert_eq!(started.unwrap_err().to_string(), looked);
     let after: Vec<_> = directories.iter().map(|path| everything(path)).collect();
-    assert!(after == before, "refused and changed: {looked}");
+    assert!(after == before, "a rejected directory was modified: {looked}");
     looked
 }
 
@@ -214,7 +216,7 @@ fn a_log_directory_that_nobody_names_any_more() {
     ]);
     let text = refusal(&[root.path()], &[]);
     assert_says(&text, &["orders-0", &ELSEWHERE.to_string(), "log.dirs"]);
-    // With an empty one in its place the node starts: that is the way out.
+    // The remedy: with an empty directory in place of the missing one, the node starts.
     let empty = TempDir::new().unwrap();
     let both = settings(&[root.path(), empty.path()], &[]);
     Understanding::read(&Env::system(), both).unwrap();
@@ -256,7 +258,7 @@ fn a_directory_that_another_process_uses() {
     drop(held);
 }
 
-/// The id that `meta.properties` has lost is the one that the quorum knows; Kafka makes a new one, and then waits for ever.
+/// Kafka instead generates a new id for `meta.properties` and then waits forever.
 #[test]
 fn a_lost_directory_id_is_taken_from_the_quorum() {
     let root = node(vec![feature("metadata.version", 33)]);

@@ -1,4 +1,4 @@
-//! `highwater repair`: what it shows, what it changes, and a power cut at any of its steps.
+//! `highwater repair`: its report, the changes it makes, and a power cut at each of its steps.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const METADATA: &str = "__cluster_metadata-0";
 fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<(), CommandError>) {
     let line = CommandLine::try_parse_from(&[&["highwater"], words].concat()).unwrap();
     let mut out = Vec::new();
-    // The commands bring a runtime of their own.
+    // Commands create their own runtime, so they need a separate thread.
     let ran = std::thread::scope(|threads| {
         let command = line.command.unwrap();
         threads.spawn(|| command.run_with_repair_disk(disk, &mut out)).join().unwrap()
@@ -46,7 +46,7 @@ impl Stopped {
         Self { node, disk }
     }
 
-    /// Offsets 0 to 11 of `t-0` in segments of four batches, not stopped yet.
+    /// Writes offsets 0 to 11 of `t-0` in segments of four batches and leaves the broker running.
     async fn with_records() -> (Self, Life) {
         let stopped = Self::new();
         let life = stopped.node.start();
@@ -66,7 +66,7 @@ impl Stopped {
         self.node.path().join(format!("{partition}/{base:020}.log"))
     }
 
-    /// Flips a bit in byte `at` of the batch number `batch` of a segment.
+    /// Flips a bit in byte `at` of the batch with index `batch` in a segment.
     fn flip(&self, path: &Path, batch: usize, at: usize) {
         let bytes = self.disk.read(path).unwrap().unwrap();
         let position = scan(&bytes).nth(batch).unwrap().0 + at;
@@ -87,7 +87,8 @@ impl Stopped {
         all.map(|path| (path.clone(), self.disk.read(&path).unwrap())).collect()
     }
 
-    /// The offsets that hold a record, and the one that the next record gets.
+    /// Restarts the broker and returns the committed record offsets and the next offset to be
+    /// assigned.
     async fn served(&self) -> (Vec<i64>, i64) {
         let life = self.node.start();
         let offsets = consume(&view(&life).unwrap(), Isolation::ReadCommitted).offsets;
@@ -191,7 +192,7 @@ async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
         producer.send(&life).await.unwrap();
         producer.end(&life, outcome).await;
     }
-    // EndTxn is answered before the marker is written; the next transaction waits for it.
+    // EndTxn responds before the marker is written; the next transaction waits for the marker.
     producer.add(&life, &[("t", 0)]).await;
     life.stop().await;
     let path = stopped.segment("t-0", 0);
@@ -210,7 +211,7 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
     let (mut stopped, life) = Stopped::with_records().await;
     life.crash().await;
     stopped.disk.write_back_all();
-    // The offset delta: the partition is offline until it is repaired.
+    // Corrupt the last offset delta, which keeps the partition offline until it is repaired.
     stopped.flip(&stopped.segment("t-0", 0), 2, 26);
     let damaged = stopped.disk.copy();
     for (choice, lost) in [("--drop-damaged", 2..3), ("--truncate", 2..12)] {
@@ -350,7 +351,7 @@ async fn damaged_directories_of_kafka_are_served_whole_after_a_repair() {
     }
 }
 
-/// The zeros look like a write that a power cut has lost, but the machine never went down.
+/// The zeros look like a write lost in a power cut, but the boot id shows that there was none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hole_above_the_recovery_point_is_damage_if_the_machine_has_not_rebooted() {
     let other = tempfile::TempDir::new().unwrap();

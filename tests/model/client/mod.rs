@@ -22,7 +22,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// It passes by itself, even under a fault.
+    /// Whether the error clears by itself, even under a fault.
     pub fn is_transient(self) -> bool {
         use ResponseError::{ConcurrentTransactions, CoordinatorLoadInProgress};
         matches!(self, Self::Error(ConcurrentTransactions | CoordinatorLoadInProgress))

@@ -53,9 +53,9 @@ impl Ledger {
         self.topics.values_mut().flat_map(|topic| &mut topic.partitions)
     }
 
-    /// The change has taken effect. `id` is needed for a creation.
+    /// Applies a change that has taken effect. `id` is required for a creation.
     pub fn change_topic(&mut self, name: &'static str, change: TopicChange, id: Option<Uuid>) {
-        // Markers are addressed by name, as in Kafka, so they may reach a successor.
+        // Markers are addressed by topic name, as in Kafka, so they may reach a re-created topic.
         let in_transaction = |it: &TransactionalClient| it.topics.contains(name);
         let new = Partition::new(self.transactional_clients.iter().any(in_transaction));
         match change {

@@ -10,7 +10,7 @@ use crate::client::Producer;
 use crate::client::data::Acks;
 use crate::records::Record;
 
-/// Room for the markers of one transaction, which the coordinator may write more than once.
+/// An allowance for the markers of one transaction, which the coordinator may write more than once.
 const MARKER_BYTES_MAX: i64 = 2 * 78;
 
 #[derive(Clone, Debug, Default)]
@@ -19,9 +19,9 @@ pub struct Partition {
     pub sent: BTreeMap<i64, Sent>,
     /// The id of the record at each offset that was acknowledged or served.
     pub stored: BTreeMap<i64, i64>,
-    /// Everything below is durable: it was served, or acknowledged with acks=all.
+    /// All records below this offset are durable: they were served, or acknowledged with acks=all.
     pub durable_end: i64,
-    /// The log cannot be longer. `None` once it may hold transaction markers.
+    /// An upper bound on the log end offset. `None` once the log may hold transaction markers.
     pub end_max: Option<i64>,
     /// The highest log start offset that DeleteRecords acknowledged.
     pub start_min: i64,
@@ -31,9 +31,9 @@ pub struct Partition {
     pub damaged: Range<i64>,
     /// The damage has hit a marker, so after a repair its transaction may end either way.
     pub has_lost_marker: bool,
-    /// At least as many bytes as were ever appended.
+    /// An upper bound on the bytes ever appended.
     pub appended_bytes_max: i64,
-    /// For each group, in the order of sending.
+    /// The offset commits of each group, in the order they were sent.
     pub commits: [Vec<Commit>; 2],
     pub next_sequences: BTreeMap<Producer, i32>,
     pub last_batches: BTreeMap<Producer, IdempotentBatch>,
@@ -51,7 +51,7 @@ pub struct Sent {
     pub may_be_compacted: bool,
 }
 
-/// What an idempotent producer keeps to retry.
+/// The batch that an idempotent producer keeps for retries.
 #[derive(Clone, Debug)]
 pub struct IdempotentBatch {
     pub records: Vec<Record>,
@@ -72,7 +72,7 @@ impl Partition {
         Self { end_max: (!may_get_markers).then_some(0), ..Self::default() }
     }
 
-    /// The log end offset is at least this.
+    /// A lower bound on the log end offset.
     pub fn end_min(&self) -> i64 {
         self.stored.last_key_value().map_or(0, |(offset, _)| offset + 1).max(self.durable_end)
     }
@@ -117,7 +117,7 @@ impl Partition {
         }
     }
 
-    /// The broker says that `record` is at `offset`.
+    /// Records that the broker reported `record` at `offset`, and checks this against the ledger.
     pub fn store(&mut self, offset: i64, record: &Record) {
         let Some(sent) = self.sent.get_mut(&record.id) else {
             panic!("offset {offset} holds {record:?}, which was never sent to this partition");

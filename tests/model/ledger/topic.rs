@@ -37,7 +37,7 @@ impl TopicConfig {
     }
 }
 
-/// Numbers are partition counts.
+/// Each `usize` is a partition count.
 #[derive(Clone, Copy, Debug)]
 pub enum TopicChange {
     Create(usize, TopicConfig),

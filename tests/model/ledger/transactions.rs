@@ -37,8 +37,8 @@ impl Transactions {
         }
     }
 
-    /// The broker has acknowledged this outcome, or has served data that implies it. All evidence
-    /// must agree: that is atomicity.
+    /// Records an outcome that the broker acknowledged or that served data implies. Atomicity
+    /// requires all observations of a transaction to agree.
     #[track_caller]
     pub fn observe(&mut self, number: TransactionNumber, outcome: Outcome, evidence: &str) {
         let state = std::mem::replace(&mut self.0[number.0], State::Ended(outcome));
@@ -50,7 +50,8 @@ impl Transactions {
         assert!(agrees, "{evidence} shows {outcome:?} for {number:?}, which is {state:?}");
     }
 
-    /// Whether data of this transaction, or of none, is known to be committed.
+    /// Whether data of this transaction is known to be committed. Non-transactional data (`None`)
+    /// always is.
     pub fn is_committed(&self, number: Option<TransactionNumber>) -> bool {
         number.is_none_or(|number| self.0[number.0] == State::Ended(Outcome::Commit))
     }

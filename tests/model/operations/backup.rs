@@ -1,4 +1,4 @@
-//! `highwater backup` beside the running broker, and `highwater restore` in its place.
+//! `highwater backup` while the broker runs, and `highwater restore` to replace its disk.
 
 use super::faults;
 use crate::disk_image::DiskImage;
@@ -18,12 +18,12 @@ pub fn back_up(world: &mut World) {
     target.run(&["restore", &archive], Some("--data-dir")).expect("a restore");
     let mut ledger = world.ledger.clone();
     ledger.end_producers();
-    // Documented: records deleted since the last checkpoint of log start offsets come back.
+    // Documented behaviour: records deleted since the last log start offset checkpoint reappear.
     ledger.all_partitions().for_each(|partition: &mut Partition| partition.start_min = 0);
     world.backup = Some((target.import(), ledger));
 }
 
-/// Goes back to the last backup, or takes one now.
+/// Restores the last backup, taking one first if there is none.
 pub fn restore(world: &mut World) {
     if world.backup.is_none() {
         back_up(world);

@@ -1,12 +1,12 @@
 //! Flipped bits and lost files on the disk of a stopped broker.
 //!
-//! Derived files must be rebuilt, and the run continues on the damaged disk. Damage to primary data
-//! is an excursion: the broker may refuse to start or return errors, but whatever it serves must be
-//! right and complete except for the records that were hit. It is repaired, and the run then
-//! returns to the intact disk.
+//! Derived files must be rebuilt, and the run continues on the damaged disk. After damage to
+//! primary data the broker may refuse to start or return errors, but what it serves must be correct
+//! and complete except for the damaged records. The disk is then repaired, and the run resumes from
+//! the intact copy.
 //!
-//! Left out, because Kafka's formats cannot reveal it: a flipped bit in a text checkpoint, and
-//! damage to the last batch of an internal log, which looks like a torn write.
+//! Two cases are excluded because Kafka's formats cannot detect them: a flipped bit in a text
+//! checkpoint, and damage to the last batch of an internal log, which looks like a torn write.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -65,7 +65,7 @@ pub enum Victim {
     Log(TopicPartition),
     Directory(TopicPartition),
     InternalLog,
-    /// `repair` has no choice for it.
+    /// `highwater repair` cannot fix this damage.
     Irreparable,
 }
 
@@ -80,7 +80,7 @@ struct StoredBatch {
 
 pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
     faults::shut_down(world, shutdown);
-    // Damage strikes what is on the device.
+    // Flush and evict the page cache, because damage applies to the device.
     world.node.disk.write_back_all();
     world.node.disk.evict();
     world.ledger.end_producers();
@@ -112,7 +112,7 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
     faults::start(world);
 }
 
-/// Twice, because the first start must not destroy the evidence of the damage.
+/// Runs the broker twice, because the first startup must not destroy the evidence of the damage.
 fn run_damaged(world: &mut World) {
     let (failures, found_by_check) = (world.failures, repair::check(world).is_err());
     world.damaged = true;
@@ -124,17 +124,20 @@ fn run_damaged(world: &mut World) {
                 write_everywhere(world);
             }
             Err(error) => {
-                trace::detail(format_args!("the start is refused: {error}"));
+                trace::detail(format_args!("startup failed: {error}"));
                 world.failures += 1;
             }
         }
-        // The stop of a damaged broker may fail.
+        // The shutdown of a damaged broker may fail.
         world.node.injected.io_error = true;
         let shutdown = world.pick(&[Shutdown::Clean, Shutdown::Kill, Shutdown::PowerCut]);
         faults::shut_down(world, shutdown.unwrap());
     }
     world.damaged = false;
-    assert!(found_by_check || world.failures == failures, "check missed damage that clients met");
+    assert!(
+        found_by_check || world.failures == failures,
+        "check missed damage that clients encountered"
+    );
 }
 
 fn flip_in_file(world: &mut World, suffixes: &[&str]) -> Option<()> {
@@ -148,7 +151,7 @@ fn lose_derived_file(world: &mut World) -> Option<()> {
     let suffixes = world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
     let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
     if file.ends_with("log-start-offset-checkpoint") {
-        // The only record of a log start offset in the middle of a segment.
+        // This file is the only record of a log start offset in the middle of a segment.
         world.ledger.all_partitions().for_each(|partition| partition.start_min = 0);
     }
     lose(world, &file);
@@ -172,7 +175,7 @@ fn lose_segment(world: &mut World) -> Option<Victim> {
     Some(Victim::Log(at))
 }
 
-/// No record counts as hit: the partition must not be served at all.
+/// No record is marked as damaged, because the partition must not be served at all.
 fn lose_partition_directory(world: &mut World) -> Option<Victim> {
     let (at, batches) = pick_partition(world)?;
     lose(world, batches.first()?.file.parent()?);

@@ -32,7 +32,8 @@ pub fn heal(world: &mut World, shutdown: Shutdown) {
         restart(world, shutdown, None);
     } else {
         world.node.end_exhaustion();
-        // A coordinator waits a second before it loads a failed shard again, and a request may wait for that.
+        // A coordinator waits a second before it loads a failed shard again, and a request may wait
+        // for that.
         world.advance_clock(1_000);
     }
 }
@@ -45,7 +46,7 @@ pub fn restart(world: &mut World, shutdown: Shutdown, fault: Option<Fault>) {
     start(world);
 }
 
-/// Returns how the process really ended.
+/// Returns how the process actually ended.
 pub fn shut_down(world: &mut World, shutdown: Shutdown) -> Shutdown {
     let shutdown = world.node.shut_down(shutdown);
     if shutdown == Shutdown::PowerCut {
@@ -55,13 +56,13 @@ pub fn shut_down(world: &mut World, shutdown: Shutdown) -> Shutdown {
     shutdown
 }
 
-/// Not every start is followed by a full audit: it opens all logs, which would hide faults of logs
-/// that stay closed.
+/// Only some startups are followed by a full audit, because an audit opens all logs and would hide
+/// bugs that affect unopened ones.
 pub fn start(world: &mut World) {
     trace::cover("starts");
     if let Err(error) = world.node.start() {
-        assert!(world.node.is_impaired(), "the start is refused without a fault: {error}");
-        trace::detail(format_args!("the start is refused: {error}"));
+        assert!(world.node.is_impaired(), "startup failed without a fault: {error}");
+        trace::detail(format_args!("startup failed: {error}"));
         return restart(world, Shutdown::Kill, None);
     }
     if world.below(2) == 0 {

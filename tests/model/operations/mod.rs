@@ -19,31 +19,31 @@ use crate::node::{Fault, Shutdown};
 use crate::oracles;
 use crate::world::World;
 
-/// Which of the two producers of a kind, groups or log directories.
+/// Selects one of the two producers of a kind, groups or log directories.
 type Index = usize;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Operation {
-    /// With a partition count.
+    /// The number is the partition count.
     CreateTopic(&'static str, usize, TopicConfig),
     DeleteTopic(&'static str),
     RecreateTopic(&'static str, usize, TopicConfig),
     AddPartition(&'static str),
     AlterConfig(&'static str, TopicConfig),
-    /// So that a coordinator's log rolls and is compacted.
+    /// Makes a coordinator's log roll and get compacted.
     ShrinkCoordinatorSegments(Index),
     Produce(Target, Payload, Acks),
     ProduceIdempotent(Index, Target, Payload),
-    /// As if the response had been lost.
+    /// Resends a batch as if its response had been lost.
     RetryLastBatch(Index, Target),
     ProduceTransactional(Index, Target, Payload),
-    /// Producer, then group.
+    /// The indexes select the producer and the group.
     CommitOffsetTransactional(Index, Index, Target),
     EndTransaction(Index, Outcome),
     /// A new instance fences the transactional producer.
     RestartProducer(Index),
     CommitOffset(Index, Target),
-    /// Up to this percentage of the log end offset.
+    /// Deletes up to this percentage of the log end offset.
     DeleteRecords(Target, i64),
     Move(Target, Index),
     AwaitMoves,
@@ -51,7 +51,7 @@ pub enum Operation {
     AdvanceClock(i64),
     Audit,
     EvictPageCache,
-    /// With a fault that strikes during the start.
+    /// Restarts the broker, optionally with a fault during startup.
     Restart(Shutdown, Option<Fault>),
     Inject(Fault),
     /// Ends injected faults, with a restart if they need one.
@@ -66,7 +66,7 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug)]
 pub struct Target(pub &'static str, pub usize);
 
-/// The size of a batch, and what chooses its keys and tombstones.
+/// The size of a batch, and the seed for its keys and tombstones.
 #[derive(Clone, Copy, Debug)]
 pub struct Payload {
     pub records: usize,

@@ -11,7 +11,7 @@ use crate::support::simulated_disk::below;
 use crate::trace;
 use crate::world::World;
 
-/// Few, so that compaction finds duplicates.
+/// The number of distinct keys; small, so that compaction finds duplicates.
 const KEYS: usize = 6;
 
 /// Each attempt sends new records, since a retry without idempotence may duplicate.

@@ -1,6 +1,6 @@
-//! `highwater check` and `repair` on a damaged disk. A dry run changes nothing. After a repair, even one that a
-//! power cut interrupted, the broker serves everything except what the choice gave up, without any
-//! error, and reuses no offset.
+//! `highwater check` and `highwater repair` on a damaged disk. A dry run changes nothing. After a
+//! repair, even one interrupted by a power cut, the broker serves everything except what the chosen
+//! strategy discards, returns no errors and reuses no offset.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -51,12 +51,12 @@ pub fn run(world: &mut World, victim: Victim) {
     faults::shut_down(world, Shutdown::Kill);
 }
 
-/// `highwater check`; an error is exit code 1.
+/// Runs `highwater check`; `Err` corresponds to exit code 1.
 pub fn check(world: &World) -> Result<String, String> {
     DiskImage::export(&world.node.disk).run(&["check"], None)
 }
 
-/// Returns the flags, and enters in the ledger what they give up.
+/// Picks the repair flags and records in the ledger which offsets they discard.
 fn choose(world: &mut World, victim: Victim) -> String {
     let truncates = world.below(3) == 0;
     let (Victim::Log(at) | Victim::Directory(at)) = victim else {

@@ -83,7 +83,7 @@ pub fn end(world: &mut World, client: usize, outcome: Outcome) -> Option<()> {
     Some(())
 }
 
-/// When this succeeds, all earlier transactions of the id are complete.
+/// Starts a new producer instance. On success, all earlier transactions of its id are complete.
 pub fn restart_producer(world: &mut World, client: usize) -> Option<()> {
     world.ledger.transactional_clients[client].exit(&mut world.ledger.transactions);
     let producer = world.request(("InitProducerId", IDS[client].name), |world| {

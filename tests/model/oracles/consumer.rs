@@ -14,7 +14,7 @@ use crate::world::World;
 #[derive(Clone, Copy, Debug)]
 pub struct Consumed {
     pub record: Record,
-    /// A `read_committed` consumer drops it.
+    /// The record is in an aborted transaction, so a `read_committed` consumer drops it.
     pub is_aborted: bool,
 }
 
@@ -22,7 +22,7 @@ pub struct Consumed {
 pub struct Scan {
     /// The offsets that the consumer has passed without an error.
     pub covered: Range<i64>,
-    /// By offset.
+    /// Keyed by offset.
     pub records: BTreeMap<i64, Consumed>,
     /// The highest log start offset seen.
     pub log_start: i64,
@@ -85,7 +85,7 @@ impl Scan {
             if !bytes.is_empty() {
                 return Err(Failure::CorruptBatch(position));
             }
-            // No batch is left below the end: the consumer has seen all there is.
+            // No batch remains below the end offset, so the scan is complete.
             (self.covered.end, self.reached_end) = (end, true);
         }
         Ok(())

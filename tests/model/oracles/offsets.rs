@@ -1,5 +1,5 @@
 //! A committed offset is the last acknowledged commit, or a later one whose outcome is unknown.
-//! Offsets of aborted transactions and of a deleted topic never show.
+//! Offsets from aborted transactions or a deleted topic are never returned.
 
 use kafka_protocol::ResponseError;
 

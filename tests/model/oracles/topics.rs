@@ -35,7 +35,8 @@ pub fn check_topics(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// Anything but the old state must be the result of the change.
+/// Resolves a change with an unknown outcome: if the topic differs from its old state, the change
+/// took effect.
 fn settle_doubt(world: &mut World, name: &'static str, served: Option<&Description>) {
     let Some(change) = world.ledger.in_doubt.remove(name) else { return };
     let took_effect = served != expected(world, name).as_ref();

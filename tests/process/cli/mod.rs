@@ -1,4 +1,4 @@
-//! The commands that work on files or act as a client.
+//! The subcommands that work on files or act as a client.
 
 mod backup;
 mod console;

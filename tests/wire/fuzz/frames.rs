@@ -1,6 +1,8 @@
-//! The reader of frames, fed as a socket would feed it: in pieces of any size, several requests in flight, frames held on to.
+//! Feeds the frame reader as a socket would: in chunks of any size, with pipelined requests, and
+//! with some frames retained by the caller.
 //!
-//! A second reading of the same bytes, which has them all at once, says what must come out whatever the pieces are.
+//! A reference parser that sees all bytes at once determines the expected result, which must not
+//! depend on the chunking.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -13,32 +15,33 @@ use tokio::io::{AsyncRead, ReadBuf};
 use super::harness::Allowance;
 use super::mutate::Random;
 
-/// Below what the inputs announce at times, above what the requests in them take.
+/// Larger than the requests in the inputs, but smaller than some mutated length prefixes.
 const FRAME_BYTES_MAX: usize = 48 * 1024;
 
-/// Frames may be held on to, at most so many at a time.
+/// The maximum number of frames retained at a time.
 const HELD_MAX: usize = 4;
 
-/// Structures and error texts.
+/// An allowance for fixed structures and error messages.
 const OVERHEAD: usize = 16 * 1024;
 
-/// The first byte chooses pieces and frames to hold, the others arrive.
+/// The first byte seeds the chunk sizes and the retained frames; the rest is the stream.
 pub fn frame_reader(input: &[u8]) -> Allowance {
     let Some((&choice, stream)) = input.split_first() else { return Allowance(OVERHEAD) };
     let limits = FrameLimits { frame_bytes: FRAME_BYTES_MAX, budget_bytes: budget_of(choice) };
     let mut random = Random::new(u64::from(choice), "pieces", stream.len() as u64);
     let read = Reading::new(limits).run(stream, &mut random);
-    assert!(read == at_once(stream, limits), "pieces make no difference");
-    // The buffer and the one that it grows out of; the frames held are slices of buffers that were as large.
+    assert!(read == at_once(stream, limits), "the result depends on the chunking");
+    // The current buffer, the one it is growing from, and an equally large one per retained frame.
     Allowance(OVERHEAD + (2 + HELD_MAX) * most_held(stream.len()) + 4 * stream.len())
 }
 
-/// Half of it must hold a frame: with some choices that is the stricter limit.
+/// A frame must fit in half of the budget, which for odd choices is stricter than the frame size
+/// limit.
 fn budget_of(choice: u8) -> usize {
     if choice.is_multiple_of(2) { 1 << 20 } else { 64 * 1024 }
 }
 
-/// What came out: lengths and sums of the frames, since the bytes are too many to keep, and how it ended.
+/// The length and checksum of each frame (the bytes are too large to keep) and the final error.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     frames: Vec<(usize, u64)>,
@@ -50,7 +53,7 @@ fn digest(frame: &[u8]) -> (usize, u64) {
     (frame.len(), sum)
 }
 
-/// What the bytes mean, read in the plainest way.
+/// The reference parser.
 fn at_once(mut stream: &[u8], limits: FrameLimits) -> Outcome {
     let mut outcome = Outcome { frames: Vec::new(), error: None };
     while let Some((length, rest)) = stream.split_first_chunk::<4>() {
@@ -83,12 +86,13 @@ fn refused(length: [u8; 4], limits: FrameLimits) -> FrameError {
     }
 }
 
-/// Most bytes that the reader's buffer may take when so many have arrived.
+/// The maximum size of the reader's buffer after `arrived` bytes.
 fn most_held(arrived: usize) -> usize {
     READ_BYTES.max(2 * arrived)
 }
 
-/// Most bytes that it may take out of the budget then: one who has sent half of a first buffer takes all that a frame will need.
+/// The maximum that the reader may take from the budget after `arrived` bytes. Once a client has
+/// filled half of the initial buffer, the reader reserves memory for the whole frame.
 fn most_taken(arrived: usize) -> usize {
     if arrived <= READ_BYTES / 2 { READ_BYTES } else { 2 * (FRAME_BYTES_MAX + READ_BYTES) }
 }
@@ -111,7 +115,7 @@ impl Reading {
         let mut arrived = 0;
         while arrived < stream.len() && self.outcome.error.is_none() {
             if let Some(size) = self.reader.room() {
-                let permit = budget.try_take(size).expect("an endless budget");
+                let permit = budget.try_take(size).expect("an unlimited budget");
                 self.reader.grow(permit);
             }
             self.reader.reclaim_lent();
@@ -125,7 +129,10 @@ impl Reading {
         }
         self.held.clear();
         self.reader.reclaim_lent();
-        assert!(budget.used_bytes() <= most_taken(arrived), "{arrived} arrived, no frame is used");
+        assert!(
+            budget.used_bytes() <= most_taken(arrived),
+            "{arrived} arrived, no frame is retained"
+        );
         self.outcome
     }
 
@@ -133,7 +140,7 @@ impl Reading {
         let mut cx = Context::from_waker(Waker::noop());
         match self.reader.poll_read(socket, &mut cx) {
             Poll::Ready(Ok(len)) => {
-                assert!(len > 0, "there was room and there were bytes");
+                assert!(len > 0, "buffer space and input were available");
                 len
             }
             other => panic!("{other:?}"),
@@ -158,12 +165,12 @@ impl Reading {
     }
 }
 
-/// Single bytes, a few, packets, all there is.
+/// Picks a chunk size limit: one byte, a few bytes, a packet, or everything available.
 fn piece_max(random: &mut Random) -> usize {
     [1, 9, 1500, 64 * 1024][random.below(4)]
 }
 
-/// Gives at most `piece` bytes.
+/// Returns at most `piece` bytes per read.
 struct Socket<'a> {
     waiting: &'a [u8],
     piece: usize,

@@ -1,9 +1,11 @@
-//! Random bytes for every parser: no panic, no more memory than a small multiple of the input, no long work.
+//! Fuzzes every parser. No input may cause a panic, use more memory than a small multiple of its
+//! size, or take long.
 //!
-//! Inputs are real ones, mutated. A case depends on seed, target and its number alone, so a failure comes again with the
-//! values that it prints. More of them: `HIGHWATER_FUZZ_CASES=1000000 HIGHWATER_FUZZ_SEED=7 cargo test --release --test wire fuzz::`.
+//! Inputs are mutations of real ones. A case depends only on the seed, the target and the case
+//! number, so a failure can be reproduced from the values it prints. For a longer run:
+//! `HIGHWATER_FUZZ_CASES=1000000 HIGHWATER_FUZZ_SEED=7 cargo test --release --test wire fuzz::`.
 //!
-//! A target is one line in the table below: its name, its seeds, what to run.
+//! Each line of the table below defines a target: its name, its seeds and its function.
 
 mod frames;
 mod harness;

@@ -1,11 +1,11 @@
-//! Changes to inputs that parsers trip over: flipped bits, lying lengths, cuts, repetitions, parts of other inputs.
+//! Input mutations: flipped bits, false lengths, truncation, repetition and splicing.
 
 use super::harness::Seed;
 
-/// Longest input; longer ones find nothing that shorter do not.
+/// The maximum input length. Longer inputs find no additional bugs.
 const LEN_MAX: usize = 64 << 10;
 
-/// A small generator (SplitMix64): the same numbers on every machine.
+/// A SplitMix64 generator, which yields the same sequence on every machine.
 pub struct Random(u64);
 
 impl Random {
@@ -23,7 +23,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// Below `end`, which is not 0.
+    /// Returns a number below `end`, which must not be 0.
     pub fn below(&mut self, end: usize) -> usize {
         (self.next() % end as u64) as usize
     }
@@ -33,7 +33,7 @@ impl Random {
     }
 }
 
-/// One of the seeds with a few changes, often with its checksums made right again.
+/// Applies a few mutations to a random seed input and usually fixes its checksums afterwards.
 pub fn mutated(random: &mut Random, seeds: &[Seed]) -> Vec<u8> {
     let seed = random.pick(seeds);
     let mut input = seed.bytes.clone();
@@ -73,7 +73,8 @@ fn change(random: &mut Random, input: &mut Vec<u8>, seeds: &[Seed]) {
     }
 }
 
-/// A number that makes a good lie as a length or count, in one of the encodings of the formats.
+/// Returns a boundary value for a length or count, in one of the integer encodings that the formats
+/// use.
 fn number(random: &mut Random) -> Vec<u8> {
     const LIES: [i64; 14] = [
         0,

@@ -1,4 +1,4 @@
-//! Inputs to begin with: files of Apache Kafka, batches in every codec, requests of real clients.
+//! The seed corpus: Apache Kafka's files, batches in every codec, and requests of real clients.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use super::harness::Seed;
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-/// Longest file to begin with.
+/// The maximum size of a seed file.
 const FILE_LEN_MAX: u64 = 64 << 10;
 
 fn as_they_are(_: &mut [u8]) {}
@@ -43,13 +43,13 @@ fn files(directory: &Path, found: &mut Vec<PathBuf>) {
 fn golden_files(ending: &str) -> Vec<Vec<u8>> {
     let mut paths = Vec::new();
     files(&golden_root().join("raw"), &mut paths);
-    // The order of a directory is the file system's; cases must not depend on it.
+    // Directory order depends on the file system, and cases must not.
     paths.sort();
     paths.retain(|path| path.to_string_lossy().ends_with(ending));
     paths.iter().map(|path| std::fs::read(path).expect("readable")).collect()
 }
 
-/// Files of Kafka whose path ends so.
+/// Kafka's files whose path ends with `suffix`.
 pub fn golden(ending: &str) -> Vec<Seed> {
     let repair = if ending == ".snapshot" { repair_snapshot } else { as_they_are };
     seeds(golden_files(ending), repair)
@@ -62,12 +62,12 @@ fn repair_snapshot(bytes: &mut [u8]) {
     }
 }
 
-/// Segments of Kafka in all three formats.
+/// Kafka's segments in all three message formats.
 pub fn logs() -> Vec<Seed> {
     seeds(golden_files(".log"), repair_batch)
 }
 
-/// Length and checksum of the batch or message at the front; what follows stays.
+/// Fixes the length and CRC of the first batch or message and leaves the rest unchanged.
 fn repair_batch(bytes: &mut [u8]) {
     if bytes.len() <= MAGIC_END {
         return;
@@ -85,7 +85,7 @@ fn repair_batch(bytes: &mut [u8]) {
     }
 }
 
-/// As `repair_batch`, for the one batch of a produce request.
+/// Like `repair_batch`, for the single batch of a Produce request.
 fn repair_only_batch(bytes: &mut [u8]) {
     if bytes.len() >= HEADER_LEN {
         let length = (bytes.len() - 12) as i32;
@@ -112,21 +112,21 @@ fn batch(codec: Codec, records: usize, value: &[u8]) -> Vec<u8> {
     builder.build().expect("memory")
 }
 
-/// What producers send.
+/// Batches as producers send them.
 pub fn batches() -> Vec<Seed> {
     let small = CODECS.map(|codec| batch(codec, 5, b"some value"));
-    // What decompresses to much more than it is.
+    // Highly compressible batches.
     let large = CODECS.map(|codec| batch(codec, 3, &[b'a'; 5000]));
     seeds(small.into_iter().chain(large), repair_only_batch)
 }
 
-/// Records without the header of their batch.
+/// Records without their batch header.
 pub fn records() -> Vec<Seed> {
     let plain = [batch(Codec::None, 5, b"some value"), batch(Codec::None, 1, b"")];
     seeds(plain.map(|batch| batch[HEADER_LEN..].to_vec()), as_they_are)
 }
 
-/// Compressed records in the codec of this number, Kafka's own and ours.
+/// Records compressed with the codec that has this id, by both Kafka and Highwater.
 pub fn compressed(codec: i16) -> Vec<Seed> {
     let logs = golden_files(".log");
     let stored = logs.iter().flat_map(|log| scan(log)).filter_map(|(_, batch)| {
@@ -146,12 +146,13 @@ pub fn legacy() -> Vec<Seed> {
     seeds(stored.map(|(_, batch)| batch.bytes().to_vec()), repair_batch)
 }
 
-/// Records of groups as Apache Kafka writes them: the length of the key in two bytes, key, value.
+/// Group coordinator records written by Apache Kafka, encoded as a two-byte key length, key and
+/// value.
 pub fn group_records() -> Vec<Seed> {
     coordinator_records(include_bytes!("../../golden/groups/records.jsonl.gz"))
 }
 
-/// The same of transactions.
+/// Transaction coordinator records, encoded like [`group_records`].
 pub fn transaction_records() -> Vec<Seed> {
     coordinator_records(include_bytes!("../../golden/transactions/records.jsonl.gz"))
 }
@@ -187,14 +188,14 @@ pub fn metadata_control_records() -> Vec<Seed> {
     )
 }
 
-/// What `pick` takes of header, key and value of each record of Kafka's metadata logs.
+/// Applies `pick` to the batch header, key and value of each record in Kafka's metadata logs.
 fn metadata_log(pick: impl Fn(&BatchHeader, &[u8], &[u8]) -> Option<Vec<u8>>) -> Vec<Vec<u8>> {
     let logs = golden_files("__cluster_metadata-0/00000000000000000000.log");
     let mut picked = Vec::new();
     for (_, batch) in logs.iter().flat_map(|log| scan(log)) {
         let header = header_of(batch.bytes());
         for record in Records::new(&batch.bytes()[HEADER_LEN..], header.records_count) {
-            let record = record.expect("Kafka's");
+            let record = record.expect("a valid record");
             let key = record.key.unwrap_or_default();
             picked.extend(pick(&header, key, record.value.unwrap_or_default()));
         }
@@ -202,12 +203,12 @@ fn metadata_log(pick: impl Fn(&BatchHeader, &[u8], &[u8]) -> Option<Vec<u8>>) ->
     picked
 }
 
-/// Snapshots of the metadata log, with right checksums after each mutation.
+/// Metadata snapshots, whose CRCs are fixed after each mutation.
 pub fn metadata_snapshots() -> Vec<Seed> {
     seeds(golden_files(".checkpoint"), repair_batches)
 }
 
-/// Checksums of all batches of magic 2 whose lengths can be believed.
+/// Fixes the CRCs of consecutive magic 2 batches, up to the first implausible length.
 fn repair_batches(bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(rest) = bytes.get_mut(at..).filter(|rest| rest.len() > HEADER_LEN) {
@@ -228,12 +229,12 @@ pub fn properties_files() -> Vec<Seed> {
     [&server[..], &escapes[..]].map(|bytes| Seed { bytes: bytes.to_vec(), repair: |_| {} }).into()
 }
 
-/// Requests of real clients, header and body.
+/// Requests of real clients, including their headers.
 pub fn requests() -> Vec<Seed> {
     seeds(captured(), as_they_are)
 }
 
-/// What a client sends on one connection: requests with their lengths, behind the byte that says how it arrives.
+/// Streams of length-prefixed requests, each preceded by the byte that selects its chunking.
 pub fn streams() -> Vec<Seed> {
     let framed = |frame: &Vec<u8>| [&(frame.len() as u32).to_be_bytes()[..], frame].concat();
     let stream = |frames: &[Vec<u8>]| -> Vec<u8> { frames.iter().flat_map(framed).collect() };
@@ -273,7 +274,7 @@ fn from_hex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(digit).collect()
 }
 
-/// The header of a batch that is at least long enough to have one.
+/// Parses the header of a batch, which must be long enough to have one.
 pub fn header_of(batch: &[u8]) -> BatchHeader {
     BatchHeader::parse(batch).expect("a header")
 }

@@ -1,4 +1,5 @@
-//! What must hold of any input, parser by parser. Each returns the memory that its input may cost.
+//! The properties that each parser must satisfy for any input. Each target returns its memory
+//! allowance for the input.
 
 use bytes::Bytes;
 use highwater::config::{
@@ -33,13 +34,13 @@ use crate::messages;
 
 const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 
-/// Most that any batch may decompress to here.
+/// The limit on the decompressed size of a batch.
 const DECOMPRESSED_MAX: usize = 1 << 20;
 
-/// State of codecs, windows, error texts.
+/// An allowance for codec state, windows and error messages.
 const OVERHEAD: usize = 1 << 20;
 
-/// What decompressing may hold: the output while it grows, and the block in hand.
+/// The allowance for decompression: the growing output and the current block.
 const DECOMPRESSING: Allowance = Allowance(OVERHEAD + 4 * DECOMPRESSED_MAX);
 
 fn rules(
@@ -56,20 +57,20 @@ fn rules(
     }
 }
 
-/// A batch that was taken is whole, stays whole when it is stored, and would be taken again.
+/// An accepted batch must be valid once stored, and must be accepted again.
 fn check_taken_batch(input: &[u8], rules: &BatchRules) {
     let Ok(checked) = check_batch(input, rules, NOW) else { return };
     let mut stored = vec![0; checked.bytes.len()];
     checked.write_to(&mut stored, Offset::new(1 << 40), LeaderEpoch::new(5));
-    let batch = StoredBatch::first(&stored).expect("what is stored is framed");
+    let batch = StoredBatch::first(&stored).expect("a stored batch is complete");
     assert_eq!(batch.bytes().len(), stored.len());
     assert_eq!(batch.verify(), Ok(()));
     let last_delta = i64::from(header_of(&stored).last_offset_delta);
     assert_eq!(batch.last_offset(), Offset::new((1 << 40) + last_delta));
     if rules.timestamp_type == TimestampType::CreateTime {
         set_offset_and_epoch(&mut stored, Offset::ZERO, LeaderEpoch::NONE);
-        let again = check_batch(&stored, rules, NOW).expect("a taken batch is taken again");
-        assert_eq!(again.bytes, stored, "and has nothing to correct");
+        let again = check_batch(&stored, rules, NOW).expect("an accepted batch is accepted again");
+        assert_eq!(again.bytes, stored, "revalidation changes no bytes");
     }
 }
 
@@ -93,7 +94,7 @@ pub fn produced_batch_to_be_rewritten(input: &[u8]) -> Allowance {
         let rules = rules(TargetCodec::Fixed(codec), TimestampType::CreateTime, false);
         check_taken_batch(input, &rules);
     }
-    // The records once more, and once more compressed.
+    // Recompression holds another uncompressed and another compressed copy of the records.
     Allowance(2 * DECOMPRESSING.0 + 4 * input.len())
 }
 
@@ -125,7 +126,7 @@ fn read_records(reader: Option<RecordReader<'_>>) {
 
 fn read_messages(batch: &StoredBatch<'_>) {
     if let Ok(messages) = LegacyMessages::read(batch, DECOMPRESSED_MAX) {
-        assert!(messages.iter().count() > 0, "a message stands for one at least");
+        assert!(messages.iter().count() > 0, "a message yields at least one record");
         let _ = messages.base_offset();
     }
 }
@@ -153,14 +154,15 @@ fn decompress(codec: Codec, input: &[u8]) {
     }
 }
 
-/// The first two bytes say how long the key is; what is behind it is the value.
+/// Splits the input into key and value; the first two bytes are the key length.
 fn key_and_value(input: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = input.split_first_chunk()?;
     let length = usize::from(u16::from_be_bytes(*length)).min(rest.len());
     Some(rest.split_at(length))
 }
 
-/// What was read is written and read again. Some of it is not written as it was: then that is what is read the third time.
+/// A decoded record must survive a round trip. The bytes may differ, so the decoded values are
+/// compared.
 pub fn transaction_record(input: &[u8]) -> Allowance {
     let Some((key, value)) = key_and_value(input) else { return Allowance(0) };
     for value in [None, Some(value)] {
@@ -170,11 +172,12 @@ pub fn transaction_record(input: &[u8]) -> Allowance {
             assert_eq!(again, Ok(Some(record)));
         }
     }
-    // A partition takes four bytes there and a `TopicPartition` here, twice when they are sorted; a topic takes three bytes.
+    // A partition takes four bytes when encoded and a `TopicPartition` in memory, twice while
+    // sorting. A topic takes three bytes.
     Allowance(OVERHEAD + 2 * 96 * input.len())
 }
 
-/// What was read is written and read again.
+/// A decoded record must survive a round trip.
 pub fn group_record(input: &[u8]) -> Allowance {
     let Some((key, value)) = key_and_value(input) else { return Allowance(0) };
     for value in [None, Some(value)] {
@@ -184,7 +187,8 @@ pub fn group_record(input: &[u8]) -> Allowance {
             assert_eq!(again, Ok(Some(record)));
         }
     }
-    // An element of the smallest array takes one byte there and a `String` or `TopicName` here; twice for the second reading.
+    // The smallest array element takes one byte when encoded and a `String` or `TopicName` in
+    // memory, and the record is decoded twice.
     Allowance(OVERHEAD + 2 * 64 * input.len())
 }
 
@@ -195,11 +199,11 @@ pub fn gzip(input: &[u8]) -> Allowance {
 
 pub fn snappy(input: &[u8]) -> Allowance {
     decompress(Codec::Snappy, input);
-    // A block is whole in memory, and holds 22 times its length at most.
+    // A snappy block is decompressed at once and expands at most 22-fold.
     Allowance(DECOMPRESSING.0 + 3 * 22 * input.len())
 }
 
-/// The largest that an lz4 header can ask for.
+/// The largest buffer that an lz4 frame header can request.
 const LZ4_BLOCK_MAX: usize = 3 * (4 << 20);
 
 pub fn lz4(input: &[u8]) -> Allowance {
@@ -295,7 +299,7 @@ pub fn clean_shutdown(input: &[u8]) -> Allowance {
 
 pub fn metadata_record(input: &[u8]) -> Allowance {
     if let Ok(record) = Versioned::decode(input) {
-        // Not necessarily the same: fields of a later version than the record's own are read but not written.
+        // The result may differ: fields newer than the record's version are read but not written.
         assert!(Versioned::decode(&record.encode()).is_ok());
     }
     Allowance(4096 + 64 * input.len())
@@ -306,7 +310,7 @@ pub fn metadata_control_record(input: &[u8]) -> Allowance {
     if let Ok(record) = ControlRecord::decode(key, value) {
         let (key, value) = record.encode();
         let again = ControlRecord::decode(&key, &value);
-        // Of a type that nobody knows, the number is kept and nothing else.
+        // For an unknown control type, only the type number is preserved.
         assert_eq!(again, Ok(record));
     }
     Allowance(4096 + 64 * input.len())
@@ -327,7 +331,7 @@ pub fn quorum_state(input: &[u8]) -> Allowance {
     Allowance(4096 + 256 * input.len())
 }
 
-/// API and version of a request frame with where its body begins, if this broker serves them.
+/// Returns the API, version and body of a request frame, if the broker supports that version.
 fn served(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
     let head: &[u8; 10] = frame.first_chunk()?;
     let api = Api::find(i16::from_be_bytes([head[0], head[1]]))?;
@@ -337,7 +341,7 @@ fn served(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
     api.versions.contains(&version).then_some((api, version, body))
 }
 
-/// What the guard lets through is decoded within bounds.
+/// A request that passes the guard must decode in bounded memory.
 pub fn request_body(input: &[u8]) -> Allowance {
     if let Some((api, version, body)) = served(input)
         && let Body::Guarded(fields) = api.body
@@ -370,7 +374,7 @@ pub fn properties_file(input: &[u8]) -> Allowance {
     Allowance(OVERHEAD + 64 * input.len())
 }
 
-/// Whatever a file says, it gives settings or the places of what is wrong in it.
+/// Any file yields either valid settings or a list of problems.
 pub fn settings(input: &[u8]) -> Allowance {
     let file = PropertiesFile { path: "f".into(), bytes: input.to_vec() };
     match load(Sources { file: Some(file), ..Sources::default() }) {

@@ -1,4 +1,5 @@
-//! `highwater backup` and `restore` of directories that Apache Kafka wrote, interrupted in the middle, and of damaged archives.
+//! `highwater backup` and `highwater restore` on directories written by Apache Kafka, including
+//! interrupted runs and damaged archives.
 
 mod sources;
 
@@ -18,11 +19,14 @@ use crate::support::golden::Golden;
 const WITH_ACLS: &str = "--set=highwater.allow.unenforced.acls=true";
 
 fn highwater(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_highwater")).args(arguments).output().expect("it runs")
+    Command::new(env!("CARGO_BIN_EXE_highwater"))
+        .args(arguments)
+        .output()
+        .expect("the command starts")
 }
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("text")
+    path.to_str().expect("UTF-8")
 }
 
 #[track_caller]
@@ -37,10 +41,10 @@ fn succeed(arguments: &[&str]) -> String {
 fn fail(arguments: &[&str]) -> String {
     let ended = highwater(arguments);
     assert_eq!(ended.status.code(), Some(1), "{arguments:?}");
-    String::from_utf8(ended.stderr).expect("text")
+    String::from_utf8(ended.stderr).expect("UTF-8")
 }
 
-/// Files below a directory that a restored one has too, relative to it.
+/// Lists the files under `root` that a restore must reproduce.
 fn archived(root: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(root).expect("readable") {
@@ -48,7 +52,7 @@ fn archived(root: &Path) -> Vec<PathBuf> {
         if path.is_dir() {
             found.extend(archived(&path));
         } else {
-            let name = path.file_name().expect("a name").to_str().expect("text").to_owned();
+            let name = path.file_name().expect("a name").to_str().expect("UTF-8").to_owned();
             let made_again = [".index", ".timeindex", ".txnindex", ".snapshot"];
             let is_log = name.ends_with(".log") || name.ends_with(".checkpoint");
             let is_state =
@@ -67,7 +71,7 @@ fn assert_same(root: &Path, restored: &Path) {
     let files = archived(root);
     assert!(files.len() > 50, "{}", files.len());
     for path in files {
-        let relative = path.strip_prefix(root).expect("below");
+        let relative = path.strip_prefix(root).expect("a path under the root");
         if relative == Path::new("__cluster_metadata-0/leader-epoch-checkpoint") {
             continue;
         }
@@ -88,7 +92,8 @@ fn a_directory_comes_back_as_it_was() {
     succeed(&["restore", text(&archive), "--check"]);
     succeed(&["restore", text(&archive), "--data-dir", text(&restored)]);
     assert_same(golden.root(), &restored);
-    // Nothing but the archive is left beside it, and neither is written over.
+    // No temporary file remains, and neither the archive nor the restored directory can be
+    // overwritten.
     let names = fs::read_dir(work.path()).expect("readable").count();
     assert_eq!(names, 2);
     assert!(
@@ -105,26 +110,28 @@ fn others_can_read_an_archive() {
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
     succeed(&["backup", text(&archive), "--data-dir", text(golden.root())]);
-    let decoder = zstd::Decoder::new(fs::File::open(&archive).expect("there")).expect("zstd");
+    let decoder =
+        zstd::Decoder::new(fs::File::open(&archive).expect("the path exists")).expect("zstd");
     let mut tar = tar::Archive::new(decoder);
     let names: Vec<String> = tar
         .entries()
         .expect("a tar")
-        .map(|entry| entry.expect("whole").path().expect("a path").display().to_string())
+        .map(|entry| entry.expect("a valid entry").path().expect("a path").display().to_string())
         .collect();
-    assert_eq!(names.last().expect("some"), "highwater-backup.json");
+    assert_eq!(names.last().expect("a non-empty archive"), "highwater-backup.json");
     assert!(names.contains(&"plain-0/00000000000000000000.log".to_owned()));
 }
 
 #[test]
 fn a_damaged_archive_is_refused_and_leaves_nothing_to_start_on() {
-    /// Where the descriptor of the first zstd frame is. Its bit 4 says nothing (RFC 8878, 3.1.1.1.1.3), so that its loss is none.
+    /// The position of the first zstd frame header descriptor. Its bit 4 is unused (RFC 8878,
+    /// 3.1.1.1.1.3), so flipping it is harmless.
     const FRAME_DESCRIPTOR: usize = 4;
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
     succeed(&["backup", text(&archive), "--data-dir", text(golden.root())]);
-    let whole = fs::read(&archive).expect("there");
+    let whole = fs::read(&archive).expect("the path exists");
     let seed = 20_261_130;
     println!("seed {seed}");
     let random = SeededRandom::new(seed);
@@ -139,7 +146,7 @@ fn a_damaged_archive_is_refused_and_leaves_nothing_to_start_on() {
             bytes[at] ^= 0x10;
         }
         let damaged = work.path().join("damaged.tar.zst");
-        fs::write(&damaged, &bytes).expect("room");
+        fs::write(&damaged, &bytes).expect("the write succeeds");
         let target = work.path().join(format!("restored-{round}"));
         let restore = ["restore", text(&damaged), "--data-dir", text(&target)];
         if !is_cut && highwater(&["restore", text(&damaged), "--check"]).status.success() {
@@ -154,7 +161,7 @@ fn a_damaged_archive_is_refused_and_leaves_nothing_to_start_on() {
     }
 }
 
-/// A directory of some hundred megabytes that do not get smaller.
+/// Creates a directory with 120 MiB of incompressible segments.
 fn large() -> Golden {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let random = SeededRandom::new(7);
@@ -163,24 +170,24 @@ fn large() -> Golden {
         let mut file = fs::File::create(path).expect("a file");
         let mut noise = vec![[0; 8]; (10 << 20) / 8];
         noise.fill_with(|| random.next_u64().to_le_bytes());
-        file.write_all(noise.as_flattened()).expect("room");
+        file.write_all(noise.as_flattened()).expect("the write succeeds");
     }
     golden
 }
 
-/// Starts the command and kills it once it has said how far it is so often.
+/// Starts the command and kills it after it has printed `lines` progress lines.
 fn kill_after(arguments: &[&str], lines: usize) {
     let mut process = Command::new(env!("CARGO_BIN_EXE_highwater"))
         .args(arguments)
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("it runs");
+        .expect("the command starts");
     let said = BufReader::new(process.stderr.take().expect("piped"));
     let count = said.lines().take(lines).filter(Result::is_ok).count();
-    assert_eq!(count, lines, "it was killed in the middle");
+    assert_eq!(count, lines, "the command ended before it could be killed");
     process.kill().expect("SIGKILL");
-    process.wait().expect("it ends");
+    process.wait().expect("the process exits");
 }
 
 #[test]
@@ -192,14 +199,14 @@ fn an_interrupted_backup_and_an_interrupted_restore_go_on() {
     kill_after(&backup, 9);
     assert!(!archive.exists());
     let partial = work.path().join("a.tar.zst.partial");
-    assert!(partial.exists(), "there is something to go on with");
+    assert!(partial.exists(), "the partial archive remains");
     let said = succeed(&backup);
     assert!(said.contains("goes on"), "{said}");
     assert!(archive.exists() && !partial.exists());
     let restored = work.path().join("restored");
     let restore = ["restore", text(&archive), "--data-dir", text(&restored)];
     kill_after(&restore, 5);
-    assert!(!restored.join("meta.properties").exists(), "nothing starts on half of it");
+    assert!(!restored.join("meta.properties").exists(), "a partial restore cannot start");
     succeed(&restore);
     assert_same(golden.root(), &restored);
 }
@@ -211,23 +218,24 @@ fn a_backup_does_not_go_on_with_other_files() {
     let archive = work.path().join("a.tar.zst");
     let backup = ["backup", text(&archive), "--data-dir", text(golden.root())];
     kill_after(&backup, 9);
-    // As compaction does: another file in the place of one that was planned.
+    // Replace a file that the backup plan includes, as compaction would.
     fs::write(golden.directory("timed-0").join("00000000000000000000.log"), b"other")
-        .expect("room");
+        .expect("the write succeeds");
     let said = fail(&backup);
     assert!(said.contains("timed-0") && said.contains("--restart"), "{said}");
     succeed(&[&backup[..], &["--restart"]].concat());
     succeed(&["restore", text(&archive), "--check"]);
 }
 
-/// When a topic was created or deleted, in the order of the metadata log: time, id, name of a new topic.
+/// Topic creations and deletions in metadata log order: timestamp, topic id, and the name for a
+/// creation.
 type History = Vec<(i64, String, Option<String>)>;
 
 fn history(root: &Path) -> History {
     let log = root.join("__cluster_metadata-0/00000000000000000000.log");
     let dumped = highwater(&["dump", "-r", "--json", text(&log)]);
     let mut history = Vec::new();
-    for line in String::from_utf8(dumped.stdout).expect("text").lines() {
+    for line in String::from_utf8(dumped.stdout).expect("UTF-8").lines() {
         let json: serde_json::Value = serde_json::from_str(line).expect("JSON");
         let (time, record) = (json["timestamp"].as_i64(), &json["value"]);
         let id = || record["data"]["topicId"].as_str().expect("an id").to_owned();
@@ -254,11 +262,13 @@ fn topics_at(history: &History, at: i64) -> BTreeSet<String> {
     topics.into_values().collect()
 }
 
-/// Names of the topics that have a directory of a partition.
+/// Returns the topics that have a partition directory.
 fn topics_in(root: &Path) -> BTreeSet<String> {
-    let names = fs::read_dir(root).expect("readable").map(|entry| entry.expect("one").file_name());
+    let names = fs::read_dir(root)
+        .expect("readable")
+        .map(|entry| entry.expect("a directory entry").file_name());
     let names = names.filter_map(|name| {
-        let name = name.into_string().expect("text");
+        let name = name.into_string().expect("UTF-8");
         let (topic, partition) = name.rsplit_once('-')?;
         partition.parse::<u32>().ok()?;
         (topic != "__cluster_metadata").then(|| topic.to_owned())
@@ -270,7 +280,7 @@ fn iso(millis: i64) -> String {
     let seconds = format!("@{}.{:03}", millis / 1000, millis % 1000);
     let said =
         Command::new("date").args(["-u", "-d", &seconds, "+%Y-%m-%dT%H:%M:%S.%3NZ"]).output();
-    String::from_utf8(said.expect("date").stdout).expect("text").trim().to_owned()
+    String::from_utf8(said.expect("date").stdout).expect("UTF-8").trim().to_owned()
 }
 
 #[test]
@@ -291,13 +301,13 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
             let said = fail(&restore);
             assert!(said.contains("topic doomed was deleted at 2026-"), "{said}");
             assert!(said.contains("--incomplete"), "{said}");
-            assert!(!restored.join("meta.properties").exists(), "nothing starts on it");
+            assert!(!restored.join("meta.properties").exists(), "a failed restore cannot start");
         }
         succeed(&[&restore[..], &["--incomplete"]].concat());
         let expected: BTreeSet<String> =
             topics_at(&history, at).intersection(&all).cloned().collect();
         assert_eq!(topics_in(&restored), expected, "as of {at_text}");
-        // What an attempt has left behind, whole or half, makes no difference.
+        // The leftovers of an earlier attempt, complete or partial, do not affect the result.
         let fresh = work.path().join(format!("fresh-{number}"));
         let fresh_restore = ["restore", text(&archive), "--data-dir", text(&fresh), "--at"];
         succeed(&[&fresh_restore[..], &[&at_text, "--incomplete"]].concat());
@@ -306,7 +316,7 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
             files.sort();
             let read = |path: PathBuf| {
                 let bytes = fs::read(&path).expect("readable");
-                (path.strip_prefix(root).expect("below").to_owned(), bytes)
+                (path.strip_prefix(root).expect("a path under the root").to_owned(), bytes)
             };
             files.into_iter().map(read).collect()
         };
@@ -327,17 +337,18 @@ fn directories_are_archived_together_or_not_at_all() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let work = TempDir::new().expect("a directory");
     let (second, archive) = (work.path().join("second"), work.path().join("a.tar.zst"));
-    // Partitions that lie on another disk, as an operator moves them there.
+    // Move two partitions to a second log directory by hand, as an operator might.
     fs::create_dir(&second).expect("a directory");
-    let identity = fs::read_to_string(golden.directory("meta.properties")).expect("there");
+    let identity =
+        fs::read_to_string(golden.directory("meta.properties")).expect("the path exists");
     let lines = identity.lines().map(|line| match line.starts_with("directory.id=") {
         true => "directory.id=AAAAAAAAAAAAAAAAAAAAZg",
         false => line,
     });
     let lines: Vec<&str> = lines.collect();
-    fs::write(second.join("meta.properties"), lines.join("\n")).expect("room");
+    fs::write(second.join("meta.properties"), lines.join("\n")).expect("the write succeeds");
     for name in ["plain-0", "three-1"] {
-        fs::rename(golden.directory(name), second.join(name)).expect("it moves");
+        fs::rename(golden.directory(name), second.join(name)).expect("the rename succeeds");
     }
     let (first, second) = (text(golden.root()), text(&second));
     let said = fail(&["backup", text(&archive), "--data-dir", second]);
@@ -350,7 +361,7 @@ fn directories_are_archived_together_or_not_at_all() {
     assert_same(golden.root(), &b);
     for name in ["plain-0", "three-1"] {
         let log = format!("{name}/00000000000000000000.log");
-        let read = |root: &Path| fs::read(root.join(&log)).expect("there");
+        let read = |root: &Path| fs::read(root.join(&log)).expect("the path exists");
         assert_eq!(read(&a), read(Path::new(second)));
         assert!(!b.join(name).exists());
     }
@@ -374,7 +385,7 @@ fn a_node_of_kafkas_whose_metadata_has_a_directory_of_its_own_is_understood_and_
     }
     for [m, a, b] in [&found, &restored] {
         let checked = highwater(&["check", WITH_ACLS, text(m), text(a), text(b)]);
-        let said = String::from_utf8(checked.stdout).expect("text");
+        let said = String::from_utf8(checked.stdout).expect("UTF-8");
         assert!(checked.status.success(), "{said}");
         assert!(said.contains("2 topics with 5 partitions, 2007 offsets"), "{said}");
         assert!(said.contains("4 SCRAM credentials"), "{said}");

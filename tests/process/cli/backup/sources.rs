@@ -16,7 +16,7 @@ use crate::support::serving;
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
-/// A directory of Kafka's, with a place for its archive and for the restored copy.
+/// A Kafka directory, with paths for its archive and its restored copy.
 struct Case {
     golden: Golden,
     work: TempDir,
@@ -54,7 +54,7 @@ fn limited(limit: &str, arguments: &[&str]) -> Output {
     let script = format!("{limit}; exec \"$0\" \"$@\"");
     let mut shell = Command::new("sh");
     shell.args(["-c", &script, env!("CARGO_BIN_EXE_highwater")]).args(arguments);
-    shell.output().expect("it runs")
+    shell.output().expect("the command starts")
 }
 
 #[test]
@@ -76,7 +76,7 @@ async fn a_topic_that_was_once_compacted_keeps_the_segments_behind_its_gaps() {
     succeed(&case.restore());
     let running = serving::serve(&case.restored).await;
     assert_eq!(serving::open_all(&running), [""; 0]);
-    running.stop().await.expect("a clean stop");
+    running.stop().await.expect("a clean shutdown");
     for base in [0, 100, 200] {
         let log = format!("plain-0/{base:020}.log");
         let read = |root: &std::path::Path| fs::read(root.join(&log)).expect(&log);
@@ -89,7 +89,7 @@ fn a_zeroed_sector_in_any_segment_of_a_restored_log_is_damage_and_no_torn_tail()
     for is_last in [true, false] {
         let case = Case::new();
         let segment = case.golden.directory("plain-0").join(FIRST_SEGMENT);
-        let mut bytes = fs::read(&segment).expect("there");
+        let mut bytes = fs::read(&segment).expect("the path exists");
         bytes[..80].fill(0);
         fs::write(segment, bytes).expect("written");
         if !is_last {
@@ -98,7 +98,7 @@ fn a_zeroed_sector_in_any_segment_of_a_restored_log_is_damage_and_no_torn_tail()
         succeed(&case.backup(&[]));
         succeed(&case.restore());
         let shown = highwater(&["repair", text(&case.restored)]).stdout;
-        let shown = String::from_utf8(shown).expect("text");
+        let shown = String::from_utf8(shown).expect("UTF-8");
         assert!(shown.contains("plain-0") && shown.contains("Damaged logs: 1."), "{shown}");
     }
 }
@@ -109,8 +109,10 @@ fn a_linked_partition_is_followed_and_a_link_without_a_target_is_refused() {
     let (link, target) = (case.golden.directory("plain-0"), case.work.path().join("elsewhere"));
     fs::rename(&link, case.work.path().join("unmounted")).expect("moved");
     symlink(&target, &link).expect("linked");
-    fs::remove_file(case.golden.directory("recovery-point-offset-checkpoint")).expect("there");
-    fs::remove_file(case.golden.directory("replication-offset-checkpoint")).expect("there");
+    fs::remove_file(case.golden.directory("recovery-point-offset-checkpoint"))
+        .expect("the path exists");
+    fs::remove_file(case.golden.directory("replication-offset-checkpoint"))
+        .expect("the path exists");
     assert!(fail(&case.backup(&[])).contains("plain-0"));
     fs::rename(case.work.path().join("unmounted"), &target).expect("moved");
     succeed(&case.backup(&["--strict"]));
@@ -121,9 +123,9 @@ fn a_linked_partition_is_followed_and_a_link_without_a_target_is_refused() {
 #[test]
 fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
     let case = Case::new();
-    fs::remove_dir_all(case.golden.directory("three-1")).expect("there");
-    // It has never had a record.
-    fs::remove_dir_all(case.golden.directory("empty-0")).expect("there");
+    fs::remove_dir_all(case.golden.directory("three-1")).expect("the path exists");
+    // This partition never had a record, so its absence is not an error.
+    fs::remove_dir_all(case.golden.directory("empty-0")).expect("the path exists");
     let said = fail(&case.backup(&[]));
     assert!(said.contains("1 partition") && said.contains("three-1"), "{said}");
     assert!(said.contains("--incomplete") && !case.archive.exists(), "{said}");
@@ -137,11 +139,12 @@ fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
 fn a_partition_that_only_the_brokers_manifest_names_is_missed_too() {
     let case = Case::new();
     let directory = case.golden.directory("empty-0");
-    let identity = fs::read_to_string(directory.join("partition.metadata")).expect("there");
+    let identity =
+        fs::read_to_string(directory.join("partition.metadata")).expect("the path exists");
     let entry = format!("1 {} empty 0", identity.trim().rsplit(' ').next().expect("an id"));
     let line = format!("{entry} {:08x}\n", crc32c::crc32c(entry.as_bytes()));
     fs::write(case.golden.directory("highwater-partition-manifest"), line).expect("written");
-    fs::remove_file(directory.join(FIRST_SEGMENT)).expect("there");
+    fs::remove_file(directory.join(FIRST_SEGMENT)).expect("the path exists");
     assert!(fail(&case.backup(&[])).contains("empty-0"));
 }
 
@@ -149,19 +152,20 @@ fn a_partition_that_only_the_brokers_manifest_names_is_missed_too() {
 fn damaged_logs_are_copied_as_they_are_and_named() {
     let case = Case::new();
     let flipped = case.golden.directory("plain-0").join(FIRST_SEGMENT);
-    let mut bytes = fs::read(&flipped).expect("there");
+    let mut bytes = fs::read(&flipped).expect("the path exists");
     bytes[70] ^= 1;
     fs::write(flipped, bytes).expect("written");
     fs::write(case.golden.directory("three-0").join(FIRST_SEGMENT), b"").expect("written");
-    let segments = fs::read_dir(case.golden.directory("segments-0")).expect("there");
-    let mut segments: Vec<PathBuf> = segments.map(|entry| entry.expect("one").path()).collect();
+    let segments = fs::read_dir(case.golden.directory("segments-0")).expect("the path exists");
+    let mut segments: Vec<PathBuf> =
+        segments.map(|entry| entry.expect("a directory entry").path()).collect();
     segments.retain(|path| text(path).ends_with(".log"));
     segments.sort();
-    fs::remove_file(&segments[1]).expect("there");
+    fs::remove_file(&segments[1]).expect("the path exists");
     let strict = highwater(&case.backup(&["--strict"]));
     assert_eq!(strict.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&strict.stdout).contains("INCOMPLETE: 3 files"));
-    for said in [String::from_utf8(strict.stderr).expect("text"), succeed(&case.restore())] {
+    for said in [String::from_utf8(strict.stderr).expect("UTF-8"), succeed(&case.restore())] {
         assert!(
             said.contains(&format!("plain-0/{FIRST_SEGMENT}: invalid batch at byte 0")),
             "{said}"
@@ -175,11 +179,14 @@ fn damaged_logs_are_copied_as_they_are_and_named() {
 #[test]
 fn log_start_offsets_from_before_a_topic_was_created_are_left_out() {
     let case = Case::new();
-    let file = fs::File::open(case.golden.directory(LOG_STARTS)).expect("there");
+    let file = fs::File::open(case.golden.directory(LOG_STARTS)).expect("the path exists");
     file.set_modified(UNIX_EPOCH + Duration::from_secs(1_700_000_000)).expect("set");
     succeed(&case.backup(&[]));
     succeed(&case.restore());
-    assert_eq!(fs::read_to_string(case.restored.join(LOG_STARTS)).expect("there"), "0\n0\n");
+    assert_eq!(
+        fs::read_to_string(case.restored.join(LOG_STARTS)).expect("the path exists"),
+        "0\n0\n"
+    );
 }
 
 #[test]
@@ -191,7 +198,7 @@ fn the_log_of_a_deleted_topic_is_left_out_with_its_log_start_offset() {
     succeed(&case.backup(&["--incomplete"]));
     succeed(&case.restore());
     assert!(!case.restored.join("trimmed-0").exists());
-    let starts = fs::read_to_string(case.restored.join(LOG_STARTS)).expect("there");
+    let starts = fs::read_to_string(case.restored.join(LOG_STARTS)).expect("the path exists");
     assert_eq!(starts, "0\n1\ncompact-delete 0 5\n");
 }
 
@@ -208,7 +215,8 @@ fn a_configuration_with_an_authorizer_still_names_the_directories() {
 
 #[test]
 fn only_the_owner_can_read_an_archive_and_its_partial_files() {
-    let mode = |path: PathBuf| fs::metadata(path).expect("there").permissions().mode() & 0o777;
+    let mode =
+        |path: PathBuf| fs::metadata(path).expect("the path exists").permissions().mode() & 0o777;
     let case = Case::new();
     assert!(limited("umask 0", &case.backup(&[])).status.success());
     assert_eq!(mode(case.archive.clone()), 0o600);

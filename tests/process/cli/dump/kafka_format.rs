@@ -1,10 +1,12 @@
-//! The text of Kafka's dump tool, as lines of JSON under the names that `highwater dump --json` uses.
+//! Parses the output of Kafka's dump tool into JSON with the field names of
+//! `highwater dump --json`.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-/// Fields by line by file. Keys and values are there where the tool has decoded them; other bytes are compared elsewhere.
+/// Returns the fields of each line, grouped by file. Keys and values are included only if the tool
+/// decoded them; raw bytes are compared elsewhere.
 pub fn parse(text: &[u8]) -> BTreeMap<String, Vec<Value>> {
     let mut files: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     let mut file = String::new();
@@ -14,7 +16,7 @@ pub fn parse(text: &[u8]) -> BTreeMap<String, Vec<Value>> {
             file = name.to_owned();
             files.insert(file.clone(), Vec::new());
         } else if let Some(fields) = parse_line(&file, &line) {
-            files.get_mut(&file).expect("begun").push(fields);
+            files.get_mut(&file).expect("a Dumping line came first").push(fields);
         }
     }
     files
@@ -32,7 +34,7 @@ fn parse_line(file: &str, line: &str) -> Option<Value> {
     (is_entry && !file.ends_with(".log")).then(|| entry_of(line))
 }
 
-/// `name: value` pairs, in order; a value has no blank.
+/// Splits a line into `name: value` pairs. Values contain no spaces.
 fn pairs(line: &str) -> Vec<(&str, &str)> {
     let mut words = line.split(' ');
     let mut pairs = Vec::new();
@@ -81,7 +83,7 @@ fn entry_of(line: &str) -> Value {
     for (name, value) in pairs(line) {
         let (name, value) = match name {
             "currentTxnFirstOffset" => ("transactionFirstOffset", optional(value)),
-            // Derived, or the same as another.
+            // Derived from other fields, or duplicates of them.
             "version" | "firstSequence" | "lastTimestamp" => continue,
             _ => (name, plain(value)),
         };
@@ -104,7 +106,7 @@ fn record_of(file: &str, line: &str) -> Value {
     for (name, value) in pairs(head) {
         let name = match name {
             "CreateTime" | "LogAppendTime" | "NoTimestampType" => "timestamp",
-            // Of a message of magic 0 or 1, whose checksum is that of its batch.
+            // Printed for magic 0 and 1 messages, whose CRC is compared as that of the batch.
             "isValid" | "crc" | "key" | "payload" => continue,
             name if ["offset", "keySize", "valueSize", "sequence"].contains(&name) => name,
             _ => break,
@@ -135,7 +137,7 @@ fn decoded(line: &str, fields: &mut Map<String, Value>) {
         Some((key, value)) => (key, value),
         None => return,
     };
-    // The tool of 3.9 shows those of coordinators in a form of its own, which says less.
+    // Kafka 3.9 prints coordinator records in a less detailed, non-JSON form, which is skipped.
     let json = |text: &str| serde_json::from_str(text).ok().filter(Value::is_object);
     if let Some(key) = key.trim().strip_prefix("key: ").and_then(json) {
         fields.insert("key".to_owned(), key);

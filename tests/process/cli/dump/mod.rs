@@ -1,4 +1,5 @@
-//! `highwater dump` beside Kafka's own dump tool: whatever that shows of a directory is found here too, byte for byte.
+//! Compares `highwater dump` with Kafka's dump tool: every field that Kafka prints must have the
+//! same value here.
 
 mod kafka_format;
 
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::support::golden::Golden;
 
-/// Lines of JSON by the file that they are of, relative to the root.
+/// JSON output lines, keyed by the path of the dumped file relative to the root.
 type Dump = BTreeMap<String, Vec<Value>>;
 
 fn run(arguments: &[&str]) -> (String, Result<(), CommandError>) {
@@ -22,18 +23,18 @@ fn run(arguments: &[&str]) -> (String, Result<(), CommandError>) {
         Arguments::try_parse_from(arguments).expect("arguments").command.expect("a command");
     let mut out = Vec::new();
     let ended = cli::run(command, &mut out);
-    (String::from_utf8(out).expect("text"), ended)
+    (String::from_utf8(out).expect("UTF-8"), ended)
 }
 
-/// All of a directory, with every record.
+/// Dumps a whole directory, including all records.
 fn dump(root: &Path, more: &[&str]) -> Dump {
-    let path = root.to_str().expect("text");
+    let path = root.to_str().expect("UTF-8");
     let (out, _) = run(&[&["--records", "--json", "--secrets", path], more].concat());
     let mut dump = Dump::new();
     for line in out.lines() {
         let line: Value = serde_json::from_str(line).expect("JSON");
         let file = Path::new(line["file"].as_str().expect("a file"));
-        let file = file.strip_prefix(root).expect("below the root").to_str().expect("text");
+        let file = file.strip_prefix(root).expect("below the root").to_str().expect("UTF-8");
         dump.entry(file.to_owned()).or_default().push(line);
     }
     dump
@@ -52,7 +53,7 @@ fn of_kind<'a>(lines: &'a [Value], kind: &str) -> Vec<&'a Value> {
     lines.iter().filter(|line| line["kind"] == kind).collect()
 }
 
-/// Bytes of a key or value, as `segments.json` writes them.
+/// Returns a key or value in the hex encoding of `segments.json`.
 fn hex(line: &Value, name: &str) -> Value {
     use base64::Engine as _;
     let bytes = match (&line[name], &line[format!("{name}Base64")]) {
@@ -65,7 +66,8 @@ fn hex(line: &Value, name: &str) -> Value {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into()
 }
 
-/// Every batch, and every record of topics that are not internal, is as Kafka's own classes read it.
+/// Asserts that every batch, and every record of a non-internal topic, matches what Kafka's classes
+/// decode.
 #[track_caller]
 fn batches_and_records_are_kafkas(fixture: &str) {
     let golden = Golden::unpack(fixture, "data.tar.gz");
@@ -154,7 +156,7 @@ fn messages_of_the_old_formats_are_kafkas() {
     batches_and_records_are_kafkas("legacy-magic01");
 }
 
-/// Every line of Kafka's dump tool has its counterpart, in the same order.
+/// Asserts that every line of Kafka's dump tool has a counterpart, in the same order.
 #[track_caller]
 fn what_kafkas_tool_shows_is_shown(fixture: &str, at_least: usize) {
     let golden = Golden::unpack(fixture, "data.tar.gz");
@@ -193,36 +195,41 @@ fn what_kafkas_tool_shows_of_the_old_formats_is_shown() {
     what_kafkas_tool_shows_is_shown("legacy-magic01", 1_000);
 }
 
-/// The numbers are those that Kafka's `IntegerDecoder` and `LongDecoder` make of the same bytes.
+/// The expected numbers come from Kafka's `IntegerDecoder` and `LongDecoder`.
 #[test]
 fn keys_and_values_are_numbers_where_that_is_said() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let record = |file: &str, offset: i64, more: &[&str]| {
         let found = dump(&golden.root().join(file), more).remove("").expect("the file");
         let records = of_kind(&found, "record");
-        (*records.iter().find(|record| record["offset"] == offset).expect("there")).clone()
+        (*records.iter().find(|record| record["offset"] == offset).expect("the record exists"))
+            .clone()
     };
     let segment = "segments-0/00000000000000000148.log";
     assert_eq!(record(segment, 148, &["--key-type", "int"])["key"], 1_798_386_744);
     assert_eq!(record(segment, 199, &["--key-type", "int"])["key"], 1_798_388_025);
-    assert_eq!(record(segment, 199, &["--value-type", "int"])["key"], "k199", "keys are no values");
+    assert_eq!(
+        record(segment, 199, &["--value-type", "int"])["key"],
+        "k199",
+        "--value-type does not affect keys"
+    );
     let eight = record("codecs-0/00000000000000000000.log", 31, &["--key-type", "long"]);
     assert_eq!(eight["key"], 8_317_692_697_351_105_841_i64);
     let four = record(segment, 199, &["--key-type", "long"]);
-    assert_eq!(four["key"], "k199", "four bytes are no long");
+    assert_eq!(four["key"], "k199", "four bytes do not decode as a long");
     let offsets = "__consumer_offsets-3/00000000000000000000.log";
     let four = record(offsets, 33, &["--decode", "none", "--value-type", "int"]);
     assert_eq!(four["value"], 256);
 }
 
-/// People give Kafka's tool both.
+/// The two options are commonly passed together to Kafka's tool.
 #[test]
 fn kafkas_two_options_for_records_mean_the_same_also_together() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let path = golden.root().join("segments-0");
-    let path = path.to_str().expect("text");
+    let path = path.to_str().expect("UTF-8");
     let (records, ended) = run(&["-r", path]);
-    ended.expect("nothing is wrong");
+    ended.expect("the dump succeeds");
     assert!(records.contains("record offset=199"));
     for options in [
         &["--print-data-log"][..],
@@ -231,7 +238,7 @@ fn kafkas_two_options_for_records_mean_the_same_also_together() {
         &["--deep-iteration", "--print-data-log", "-r"],
     ] {
         let (found, ended) = run(&[options, &[path]].concat());
-        ended.expect("nothing is wrong");
+        ended.expect("the dump succeeds");
         assert_eq!(found, records, "{options:?}");
     }
 }
@@ -240,18 +247,18 @@ fn kafkas_two_options_for_records_mean_the_same_also_together() {
 fn nothing_is_wrong_with_what_kafka_left_behind() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9", "legacy-magic01"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
-        let (out, ended) = run(&["--verify", golden.root().to_str().expect("text")]);
+        let (out, ended) = run(&["--verify", golden.root().to_str().expect("UTF-8")]);
         assert_eq!(out, "", "{fixture}");
         ended.expect(fixture);
     }
 }
 
-/// The damage of `torn-4.4` that a look at the files can find, by partition.
+/// Covers the damage in `torn-4.4` that is detectable from the files alone.
 #[test]
 fn every_damage_is_found_where_it_is() {
     let golden = Golden::unpack("torn-4.4", "data.tar.gz");
     let root = golden.root();
-    let (out, ended) = run(&["--verify", "--json", root.to_str().expect("text")]);
+    let (out, ended) = run(&["--verify", "--json", root.to_str().expect("UTF-8")]);
     assert_eq!(ended.expect_err("damage").exit_code(), 1);
     let problems: Vec<Value> =
         out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
@@ -261,9 +268,9 @@ fn every_damage_is_found_where_it_is() {
         problems.iter().filter(of_file).map(|problem| problem["position"].as_u64()).collect()
     };
     let first = "00000000000000000000.log";
-    assert_eq!(at("idempotent-0", first), [Some(6878)], "cut in its last batch");
-    assert_eq!(at("idempotent-1", first), [Some(6817)], "garbage behind its last batch");
-    assert_eq!(at("three-0", first), [Some(732)], "zeros behind its last batch");
+    assert_eq!(at("idempotent-0", first), [Some(6878)], "a truncated last batch");
+    assert_eq!(at("idempotent-1", first), [Some(6817)], "garbage after the last batch");
+    assert_eq!(at("three-0", first), [Some(732)], "zeros after the last batch");
     assert_eq!(at("plain-0", first), [Some(72)], "a bit in the middle");
     assert_eq!(at("txn-0", "00000000000000000070.log").len(), 1, "a bit in the last batch");
     assert_eq!(
@@ -271,7 +278,10 @@ fn every_damage_is_found_where_it_is() {
         [Some(98)],
         "a bit in a base offset, which no checksum covers"
     );
-    assert!(!at("segments-0", "00000000000000000000.index").is_empty(), "entries behind the end");
+    assert!(
+        !at("segments-0", "00000000000000000000.index").is_empty(),
+        "entries past the end of the log"
+    );
     assert_eq!(at("recompressed-0", "00000000000000000000.snapshot"), [None]);
-    assert_eq!(at("three-1", "00000000000000000000.index").len(), 1, "its log is gone");
+    assert_eq!(at("three-1", "00000000000000000000.index").len(), 1, "the log file is missing");
 }
