@@ -1,16 +1,16 @@
-//! One row of the API table, one handler file, one wire test: none without the others.
+//! Every API has one row in the API table, one handler file and one wire test.
 //!
-//! The row names key, versions and handler; the handler's file says the same in its first line; the tests over a socket know
-//! the messages of every key, and ask every version of every row.
+//! The row names the key, versions and handler, and the first line of the handler's file repeats
+//! them. The wire tests know the messages of every key and send every version of every row.
 
 use crate::source::Tree;
 
-const TABLE: &str = "src/kafka/api_table.rs";
-const HANDLERS: &str = "src/kafka/handlers/";
+const TABLE: &str = "src/kafka/api_table/rows.rs";
+const HANDLERS: &str = "src/kafka/apis/";
 const WIRE_MESSAGES: &str = "tests/wire/messages.rs";
-const HANDLE: &str = "pub fn handle(request: Request)";
+const HANDLE: &str = "pub(crate) fn handle(request: RequestContext";
 
-/// One row of the table, as its source has it.
+/// One row of the table, as source text.
 #[derive(Debug, PartialEq)]
 struct Row {
     key: String,
@@ -20,10 +20,10 @@ struct Row {
     handler: String,
 }
 
-/// Complaints about APIs that lack one of the three.
+/// Reports APIs that lack a row, a handler or a wire test.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let rows = rows(&tree.read(TABLE));
-    assert!(rows.len() > 10, "the table was not understood");
+    assert!(rows.len() > 10, "cannot parse the API table");
     let paths = tree.files(&["rs"]).into_iter().filter(|path| path.starts_with(HANDLERS));
     let handlers: Vec<(String, String)> = paths
         .map(|path| (path.trim_start_matches(HANDLERS).to_owned(), tree.read(&path)))
@@ -32,29 +32,30 @@ pub(crate) fn check(tree: &Tree) -> Vec<String> {
     compare(&rows, &handlers, &tree.read(WIRE_MESSAGES))
 }
 
-/// `handlers` are names and texts of the files that handle something.
+/// `handlers` holds the name and text of each handler file.
 fn compare(rows: &[Row], handlers: &[(String, String)], wire_messages: &str) -> Vec<String> {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for row in rows {
         let file = format!("{}.rs", row.handler);
         match handlers.iter().find(|(name, _)| *name == file) {
-            None => complaints.push(format!("{}: no handler file {file}", row.name)),
-            Some((_, text)) => complaints.extend(check_head(row, &file, text)),
+            None => violations.push(format!("{}: no handler file {file}", row.name)),
+            Some((_, text)) => violations.extend(check_head(row, &file, text)),
         }
         if row.handler != snake_case(&row.name) {
-            complaints.push(format!("{}: handled by `{}`", row.name, row.handler));
+            violations.push(format!("{}: handled by `{}`", row.name, row.handler));
         }
         let Row { key, name, .. } = row;
         if !wire_messages.contains(&format!("{key} => {name}Request, {name}Response;")) {
-            complaints.push(format!("{name}: no wire test knows its messages ({WIRE_MESSAGES})"));
+            violations.push(format!("{name}: no wire test knows its messages ({WIRE_MESSAGES})"));
         }
     }
     for (file, _) in handlers {
         if !rows.iter().any(|row| format!("{}.rs", row.handler) == *file) {
-            complaints.push(format!("{HANDLERS}{file}: no row of the table leads here"));
+            violations
+                .push(format!("{HANDLERS}{file}: no row of the API table names this handler"));
         }
     }
-    complaints
+    violations
 }
 
 fn check_head(row: &Row, file: &str, text: &str) -> Option<String> {
@@ -102,31 +103,31 @@ mod tests {
     use super::*;
 
     const ROW: &str = "    Api {\n        key: 1,\n        name: \"FetchMore\",\n        versions: 4..=17,\n        \
-                       handle: handlers::fetch_more::handle,\n    },\n";
+                       handle: apis::fetch_more::handle,\n    },\n";
     const HEAD: &str = "//! FetchMore (1), versions 4-17.\n";
     const WIRE: &str = "1 => FetchMoreRequest, FetchMoreResponse;";
 
-    fn complaints(table: &str, file: &str, head: &str, wire: &str) -> usize {
+    fn violations(table: &str, file: &str, head: &str, wire: &str) -> usize {
         compare(&rows(table), &[(file.to_owned(), head.to_owned())], wire).len()
     }
 
     #[test]
     fn a_row_with_handler_and_wire_test_passes() {
-        assert_eq!(complaints(ROW, "fetch_more.rs", HEAD, WIRE), 0);
+        assert_eq!(violations(ROW, "fetch_more.rs", HEAD, WIRE), 0);
     }
 
     #[test]
-    fn each_of_the_three_is_missed() {
-        assert_eq!(complaints("", "fetch_more.rs", HEAD, WIRE), 1, "no row");
-        assert_eq!(complaints(ROW, "other.rs", HEAD, WIRE), 2, "no handler, and one too many");
-        assert_eq!(complaints(ROW, "fetch_more.rs", HEAD, ""), 1, "no wire test");
+    fn a_missing_row_handler_or_wire_test_is_reported() {
+        assert_eq!(violations("", "fetch_more.rs", HEAD, WIRE), 1, "no row");
+        assert_eq!(violations(ROW, "other.rs", HEAD, WIRE), 2, "no handler, and one too many");
+        assert_eq!(violations(ROW, "fetch_more.rs", HEAD, ""), 1, "no wire test");
     }
 
     #[test]
     fn key_and_versions_of_row_and_file_are_the_same() {
         for head in ["//! FetchMore (2), versions 4-17", "//! FetchMore (1), versions 4-1", ""] {
-            assert_eq!(complaints(ROW, "fetch_more.rs", head, WIRE), 1, "{head}");
+            assert_eq!(violations(ROW, "fetch_more.rs", head, WIRE), 1, "{head}");
         }
-        assert_eq!(complaints(ROW, "fetch_more.rs", "//! FetchMore (1), versions 4-170", WIRE), 1);
+        assert_eq!(violations(ROW, "fetch_more.rs", "//! FetchMore (1), versions 4-170", WIRE), 1);
     }
 }

@@ -1,11 +1,11 @@
-//! The external fences: crates and parts of the standard library that only some modules may name.
+//! Fences: external crates and parts of the standard library that only some modules may use.
 
 use crate::paths::mentions;
 use crate::source::Source;
 
-/// A path prefix and who may name it.
+/// A path prefix and the files that may use it.
 struct Fence {
-    /// Segments that a mention ends or starts with, see [`Fence::catches`].
+    /// The segments that a path starts or ends with; see [`Fence::catches`].
     path: &'static [&'static str],
     /// Prefixes of files, below `src/`.
     inside: Inside,
@@ -25,6 +25,8 @@ const HTTP: Inside = Only(&["gateway/"]);
 const FENCES: &[Fence] = &[
     fence(&["kafka_protocol"], Only(&["kafka/", "coordinator/"]), "generated messages"),
     fence(&["kafka_protocol", "records"], Only(&[]), "records are the engine's own code"),
+    fence(&["kafka_protocol", "ResponseError"], Only(&[]), "use types::ErrorCode"),
+    fence(&["kafka_protocol", "error"], Only(&[]), "use types::ErrorCode"),
     fence(&["tokio"], NotIn(&["types/", "config/", "log/"]), "these know no runtime"),
     fence(&["etcd_client"], Only(&["metadata/"]), "agreement is a metadata store"),
     fence(&["object_store"], Only(&["storage/"]), "objects are storage"),
@@ -48,6 +50,7 @@ const FENCES: &[Fence] = &[
     fence(&["tokio", "task", "spawn_blocking"], ENV, "tasks come from env"),
     fence(&["task", "spawn"], ENV, "tasks come from env"),
     fence(&["task", "spawn_blocking"], ENV, "tasks come from env"),
+    fence(&["tokio", "time"], ENV, "timers come from env::Clock"),
     fence(&["Instant", "now"], ENV, "clocks are env::Clock"),
     fence(&["SystemTime", "now"], ENV, "clocks are env::Clock"),
     fence(&["std", "process", "exit"], Only(&["main.rs"]), "the composition root ends the process"),
@@ -58,7 +61,8 @@ const fn fence(path: &'static [&'static str], inside: Inside, why: &'static str)
 }
 
 impl Fence {
-    /// Crates are caught at the start of a path; `Instant::now` also at its end, however it was imported.
+    /// Crates match at the start of a path. Longer paths such as `Instant::now` also match at its
+    /// end, however they were imported.
     fn catches(&self, segments: &[String]) -> bool {
         let starts = segments.len() >= self.path.len()
             && segments.iter().zip(self.path).all(|(a, b)| a == b);
@@ -81,52 +85,53 @@ impl Fence {
     }
 }
 
-/// Complaints about what one file names.
+/// Reports the fenced paths that one file uses.
 pub(crate) fn check(source: &Source) -> Vec<String> {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for mention in mentions(source) {
         let broken = FENCES
             .iter()
             .filter(|fence| fence.catches(&mention.segments) && !fence.allows(&source.path));
         for fence in broken {
             let path = mention.segments.join("::");
-            complaints.push(format!("{}:{}: {path}: {}", source.path, mention.line, fence.why));
+            violations.push(format!("{}:{}: {path}: {}", source.path, mention.line, fence.why));
         }
     }
-    complaints.dedup();
-    complaints
+    violations.dedup();
+    violations
 }
 
 #[cfg(test)]
-fn complaints(path: &str, text: &str) -> usize {
+fn violations(path: &str, text: &str) -> usize {
     check(&Source::parse(path, text)).len()
 }
 
 #[test]
 fn what_is_fenced_is_caught_however_it_is_written() {
-    assert_eq!(complaints("src/broker/x.rs", "use kafka_protocol::messages::ApiKey;"), 1);
-    assert_eq!(complaints("src/kafka/x.rs", "use kafka_protocol::records::Record;"), 1);
-    assert_eq!(complaints("src/log/x.rs", "use tokio::sync::Notify;"), 1);
-    assert_eq!(complaints("src/log/x.rs", "use std::{fs, io};"), 1);
-    assert_eq!(complaints("src/log/x.rs", "use std::time::Instant; fn f() { Instant::now(); }"), 1);
-    assert_eq!(complaints("src/log/x.rs", "fn f() { std::time::SystemTime::now(); }"), 1);
-    assert_eq!(complaints("src/kafka/x.rs", "use axum::Router;"), 1);
-    assert_eq!(complaints("src/broker/x.rs", "fn f() { x!(tokio::spawn(g())); }"), 1);
-    assert_eq!(complaints("src/broker/x.rs", "use std::thread; fn f() { thread::spawn(g); }"), 1);
-    assert_eq!(complaints("src/broker/x.rs", "fn f() { getrandom::fill(b); }"), 1);
-    assert_eq!(complaints("src/kafka/x.rs", "fn f() { std::process::exit(1); }"), 1);
+    assert_eq!(violations("src/broker/x.rs", "use kafka_protocol::messages::ApiKey;"), 1);
+    assert_eq!(violations("src/kafka/x.rs", "use kafka_protocol::records::Record;"), 1);
+    assert_eq!(violations("src/log/x.rs", "use tokio::sync::Notify;"), 1);
+    assert_eq!(violations("src/log/x.rs", "use std::{fs, io};"), 1);
+    assert_eq!(violations("src/log/x.rs", "use std::time::Instant; fn f() { Instant::now(); }"), 1);
+    assert_eq!(violations("src/log/x.rs", "fn f() { std::time::SystemTime::now(); }"), 1);
+    assert_eq!(violations("src/broker/x.rs", "use tokio::time::sleep;"), 1);
+    assert_eq!(violations("src/kafka/x.rs", "use axum::Router;"), 1);
+    assert_eq!(violations("src/broker/x.rs", "fn f() { x!(tokio::spawn(g())); }"), 1);
+    assert_eq!(violations("src/broker/x.rs", "use std::thread; fn f() { thread::spawn(g); }"), 1);
+    assert_eq!(violations("src/broker/x.rs", "fn f() { getrandom::fill(b); }"), 1);
+    assert_eq!(violations("src/kafka/x.rs", "fn f() { std::process::exit(1); }"), 1);
 }
 
 #[test]
 fn inside_the_fence_is_fine() {
-    assert_eq!(complaints("src/env/disk.rs", "use std::fs::File; use memmap2::Mmap;"), 0);
+    assert_eq!(violations("src/env/disk.rs", "use std::fs::File; use memmap2::Mmap;"), 0);
     assert_eq!(
-        complaints("src/gateway/http.rs", "use axum::Router; use tokio::net::TcpListener;"),
+        violations("src/gateway/http.rs", "use axum::Router; use tokio::net::TcpListener;"),
         0
     );
-    assert_eq!(complaints("src/kafka/x.rs", "use kafka_protocol::messages::ApiKey;"), 0);
+    assert_eq!(violations("src/kafka/x.rs", "use kafka_protocol::messages::ApiKey;"), 0);
     assert_eq!(
-        complaints("src/log/x.rs", "use std::time::Duration; use crate::env::FileSystem;"),
+        violations("src/log/x.rs", "use std::time::Duration; use crate::env::FileSystem;"),
         0
     );
 }

@@ -1,4 +1,4 @@
-//! The import table: which top-level module may name which.
+//! The layering: which top-level module may import which.
 
 use crate::paths::mentions;
 use crate::source::Source;
@@ -39,15 +39,34 @@ const FRONT_END: &[&str] =
 
 const ROOT: &[&str] = &["", "app", "main", "cli"];
 
-/// Modules whose insides the front ends may not name: only what the module re-exports.
+/// Modules of which the front ends may use only the re-exports.
 const CLOSED_TO_FRONT_ENDS: &[&str] = &["log"];
 
-/// What a module may name of another where that is less than all that is public: the metadata journal is a log in Kafka's
-/// batch format, but no partition of the engine's.
+/// Imports that are restricted to some submodules. The metadata log uses Kafka's batch format, but
+/// is not a partition of the log engine.
 const NARROW: &[(&str, &str, &[&str])] =
     &[("metadata", "log", &["batch", "builder", "format", "reader", "record", "scan"])];
 
-/// Complaints about the imports of one file.
+/// Front ends reach these only through `broker::Session`.
+const BEHIND_SESSION: &[[&str; 2]] = &[
+    ["broker", "Broker"],
+    ["broker", "Lookup"],
+    ["broker", "Partition"],
+    ["broker", "PartitionRegistry"],
+    ["metadata", "Image"],
+    ["metadata", "MetadataStore"],
+];
+
+/// Front-end files that open sessions, because a released signature gives them the broker.
+const SESSION_OPENERS: &[&str] = &[
+    "src/gateway/compat.rs",
+    "src/kafka/handler/compat.rs",
+    "src/kafka/network/connection.rs",
+    "src/kafka/network/dispatch.rs",
+    "src/kafka/network/server.rs",
+];
+
+/// Reports the forbidden imports of one file.
 pub(crate) fn check(source: &Source) -> Vec<String> {
     let top = source.top();
     if ROOT.contains(&top.as_str()) {
@@ -56,7 +75,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     let Some((_, allowed)) = TABLE.iter().find(|(name, _)| *name == top) else {
         return vec![format!("{}: `{top}` has no row in the import table", source.path)];
     };
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for mention in mentions(source) {
         let [first, module, rest @ ..] = mention.segments.as_slice() else { continue };
         if first != "crate" || *module == top {
@@ -64,17 +83,31 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
         }
         let at = format!("{}:{}", source.path, mention.line);
         if !allowed.contains(&module.as_str()) {
-            complaints.push(format!("{at}: `{top}` must not import `{module}`"));
+            violations.push(format!("{at}: `{top}` must not import `{module}`"));
         } else if is_outside_narrow(&top, module, rest) {
             let path = mention.segments.join("::");
-            complaints
+            violations
                 .push(format!("{at}: {path}: `{top}` uses the batch codec of `{module}` only"));
         } else if reaches_inside(&top, module, rest) {
             let path = mention.segments.join("::");
-            complaints.push(format!("{at}: {path} is inside `{module}`: use what it re-exports"));
+            violations.push(format!("{at}: {path} is inside `{module}`: use what it re-exports"));
+        } else if bypasses_session(source, module, rest) {
+            let path = mention.segments.join("::");
+            violations.push(format!("{at}: {path}: a front end must go through `Session`"));
         }
     }
-    complaints
+    violations
+}
+
+fn bypasses_session(source: &Source, module: &str, rest: &[String]) -> bool {
+    let is_named = |[owner, item]: &[&str; 2]| *owner == module && rest.iter().any(|it| it == item);
+    is_front_end(&source.top())
+        && !SESSION_OPENERS.contains(&source.path.as_str())
+        && BEHIND_SESSION.iter().any(is_named)
+}
+
+fn is_front_end(top: &str) -> bool {
+    top == "kafka" || top == "gateway"
 }
 
 fn is_outside_narrow(top: &str, module: &str, rest: &[String]) -> bool {
@@ -84,15 +117,14 @@ fn is_outside_narrow(top: &str, module: &str, rest: &[String]) -> bool {
     })
 }
 
-/// A module is named like one (`log::segment::x`), a re-exported type or function of a type is not (`log::Slice::new`).
+/// Tells a submodule (`log::segment::x`) from a re-exported type (`log::Slice::new`) by its case.
 fn reaches_inside(top: &str, module: &str, rest: &[String]) -> bool {
-    let front_end = top == "kafka" || top == "gateway";
     let into_module =
         rest.len() > 1 && rest[0].chars().next().is_some_and(|c| c.is_ascii_lowercase());
-    front_end && CLOSED_TO_FRONT_ENDS.contains(&module) && into_module
+    is_front_end(top) && CLOSED_TO_FRONT_ENDS.contains(&module) && into_module
 }
 
-/// Complaints about top-level modules that the table does not know.
+/// Reports top-level modules that are missing from the table.
 pub(crate) fn check_top_level(sources: &[Source]) -> Vec<String> {
     let known = |top: &str| ROOT.contains(&top) || TABLE.iter().any(|(name, _)| *name == top);
     let strange = sources.iter().filter(|source| !known(&source.top()));
@@ -100,41 +132,49 @@ pub(crate) fn check_top_level(sources: &[Source]) -> Vec<String> {
 }
 
 #[cfg(test)]
-fn complaints(path: &str, text: &str) -> usize {
+fn violations(path: &str, text: &str) -> usize {
     check(&Source::parse(path, text)).len()
 }
 
 #[test]
-fn an_edge_against_the_table_is_named() {
-    assert_eq!(complaints("src/log/x.rs", "use crate::broker::Broker;"), 1);
-    assert_eq!(complaints("src/log/x.rs", "use super::super::broker::Broker;"), 1);
-    assert_eq!(complaints("src/types/x.rs", "fn f() -> crate::env::Env { loop {} }"), 1);
-    assert_eq!(complaints("src/gateway/x.rs", "use crate::{kafka::X, broker::Y};"), 1);
-    assert_eq!(complaints("src/kafka/x.rs", "use crate::storage::DataDirectory;"), 1);
-    assert_eq!(complaints("src/broker/x.rs", "fn f() { m!(crate::kafka::g()) }"), 1);
+fn an_edge_against_the_table_is_reported() {
+    assert_eq!(violations("src/log/x.rs", "use crate::broker::Broker;"), 1);
+    assert_eq!(violations("src/log/x.rs", "use super::super::broker::Broker;"), 1);
+    assert_eq!(violations("src/types/x.rs", "fn f() -> crate::env::Env { loop {} }"), 1);
+    assert_eq!(violations("src/gateway/x.rs", "use crate::{kafka::X, broker::Y};"), 1);
+    assert_eq!(violations("src/kafka/x.rs", "use crate::storage::DataDirectory;"), 1);
+    assert_eq!(violations("src/broker/x.rs", "fn f() { m!(crate::kafka::g()) }"), 1);
 }
 
 #[test]
 fn the_front_ends_see_only_what_the_engine_re_exports() {
-    assert_eq!(complaints("src/kafka/x.rs", "use crate::log::segment::Segment;"), 1);
-    assert_eq!(complaints("src/kafka/x.rs", "use crate::log::{Slice, Log};"), 0);
+    assert_eq!(violations("src/kafka/x.rs", "use crate::log::segment::Segment;"), 1);
+    assert_eq!(violations("src/kafka/x.rs", "use crate::log::{Slice, Log};"), 0);
+}
+
+#[test]
+fn a_front_end_cannot_bypass_the_session() {
+    assert_eq!(violations("src/kafka/apis/x.rs", "use crate::broker::{Broker, Step};"), 1);
+    assert_eq!(violations("src/gateway/x.rs", "fn f(image: &crate::metadata::Image) {}"), 1);
+    assert_eq!(violations("src/gateway/x.rs", "use crate::broker::session::Session;"), 0);
+    assert_eq!(violations("src/kafka/network/server.rs", "use crate::broker::Broker;"), 0);
 }
 
 #[test]
 fn metadata_uses_the_batch_codec_only() {
-    assert_eq!(complaints("src/metadata/x.rs", "use crate::log::{Log, scan::scan};"), 1);
-    assert_eq!(complaints("src/metadata/x.rs", "use crate::log::batch::BatchHeader;"), 0);
+    assert_eq!(violations("src/metadata/x.rs", "use crate::log::{Log, scan::scan};"), 1);
+    assert_eq!(violations("src/metadata/x.rs", "use crate::log::batch::BatchHeader;"), 0);
 }
 
 #[test]
 fn edges_of_the_table_pass() {
-    assert_eq!(complaints("src/broker/x.rs", "use crate::log::segment::Segment;"), 0);
-    assert_eq!(complaints("src/cli/x.rs", "use crate::kafka::client::Client;"), 0);
-    assert_eq!(complaints("src/app.rs", "use crate::gateway::x;"), 0);
+    assert_eq!(violations("src/broker/x.rs", "use crate::log::segment::Segment;"), 0);
+    assert_eq!(violations("src/cli/x.rs", "use crate::kafka::client::Client;"), 0);
+    assert_eq!(violations("src/app.rs", "use crate::gateway::x;"), 0);
 }
 
 #[test]
 fn a_new_top_level_module_needs_a_row() {
     assert_eq!(check_top_level(&[Source::parse("src/util/mod.rs", "")]).len(), 1);
-    assert_eq!(complaints("src/util/mod.rs", ""), 1);
+    assert_eq!(violations("src/util/mod.rs", ""), 1);
 }

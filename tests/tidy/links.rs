@@ -1,22 +1,22 @@
-//! Links of the Markdown documents to files of the project.
+//! Links and test names in the Markdown documents must exist.
 
 use crate::source::Tree;
 
-/// Complaints about links whose file is not there.
+/// Reports links to missing files.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
-    let mut complaints = Vec::new();
+    let mut violations = Vec::new();
     for document in tree.files(&["md"]) {
         let folder = document.rsplit_once('/').map_or("", |(folder, _)| folder);
         for target in targets(&tree.read(&document)) {
             if !tree.root.join(folder).join(&target).exists() {
-                complaints.push(format!("{document}: {target} does not exist"));
+                violations.push(format!("{document}: {target} does not exist"));
             }
         }
     }
-    complaints
+    violations
 }
 
-/// Targets of `[text](target)` that are files: no addresses, no anchors; code blocks are left out.
+/// The file targets of `[text](target)`, without URLs, anchors and code blocks.
 fn targets(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut in_code = false;
@@ -46,17 +46,17 @@ fn links_to_files_are_found_and_others_are_not() {
 }
 
 #[test]
-fn a_missing_file_is_named() {
+fn a_missing_file_is_reported() {
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::create_dir(folder.path().join("docs")).expect("docs");
     std::fs::write(folder.path().join("docs/a.md"), "[there](../b.md) [gone](c.md)").expect("a.md");
     std::fs::write(folder.path().join("b.md"), "").expect("b.md");
-    let complaints = check(&Tree { root: folder.path().to_owned() });
-    assert_eq!(complaints, ["docs/a.md: c.md does not exist"]);
+    let violations = check(&Tree { root: folder.path().to_owned() });
+    assert_eq!(violations, ["docs/a.md: c.md does not exist"]);
 }
 
-/// Complaints about tests that a document names and that do not exist. A name of six words or more
-/// in snake case is taken for a test.
+/// Reports tests that a document names but that do not exist. A snake-case name of six or more
+/// words counts as a test name.
 pub(crate) fn check_test_names(document: &str, sources: &str) -> Vec<String> {
     let words = document.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
     words
@@ -67,8 +67,8 @@ pub(crate) fn check_test_names(document: &str, sources: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_test_that_is_gone_is_named() {
-    let document = "| `log`: a_b_c_d_e_f, g_h_i_j_k_l | no_room |";
-    let complaints = check_test_names(document, "fn a_b_c_d_e_f() {} fn g_h_i_j_k_l_m() {}");
-    assert_eq!(complaints, ["there is no test g_h_i_j_k_l"]);
+fn a_test_that_is_gone_is_reported() {
+    let document = "| `log`: a_b_c_d_e_f, g_h_i_j_k_l | not_a_test |";
+    let violations = check_test_names(document, "fn a_b_c_d_e_f() {} fn g_h_i_j_k_l_m() {}");
+    assert_eq!(violations, ["there is no test g_h_i_j_k_l"]);
 }

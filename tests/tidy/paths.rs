@@ -1,12 +1,14 @@
-//! Every path of a file, from `use` trees, expressions and the arguments of macros alike.
+//! Extracts every path in a file, from `use` trees, expressions and macro arguments.
 //!
-//! Works on tokens: `a::{b, c::d}` gives `a::b` and `a::c::d`, and what stands inside a macro's brackets is seen as well.
+//! It works on tokens, so it also sees inside macro calls. `a::{b, c::d}` yields `a::b` and
+//! `a::c::d`.
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 use crate::source::Source;
 
-/// One path as written, with the line it starts on. `crate` and `super` are resolved to a leading `crate`.
+/// One path as written, with the line it starts on. `crate` and `super` are resolved to a leading
+/// `crate`.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Mention {
     pub(crate) segments: Vec<String>,
@@ -122,7 +124,7 @@ fn is_double_colon(trees: &[TokenTree], at: usize) -> bool {
 }
 
 #[test]
-fn paths_are_found_wherever_they_stand() {
+fn paths_are_found_in_imports_types_and_macros() {
     let text = "use crate::{env::Clock, types};\nuse super::super::app as b;\n\
                 fn f() { x!(tokio::spawn(1)); let _: std::fs::File; }\nuse a::*;";
     let source = Source::parse("src/log/batch.rs", text);
@@ -139,7 +141,7 @@ fn paths_are_found_wherever_they_stand() {
 }
 
 #[test]
-fn super_means_the_module_around() {
+fn super_resolves_to_the_parent_module() {
     let source = Source::parse("src/log/format/index.rs", "mod inner { use super::super::x::Y; }");
     assert_eq!(mentions(&source)[0].segments.join("::"), "crate::log::format::x::Y");
     let source = Source::parse("src/log/mod.rs", "use super::broker::Broker;");

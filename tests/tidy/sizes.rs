@@ -1,4 +1,4 @@
-//! Sizes: what a stranger can still proofread.
+//! Size limits for files, functions, parameter lists and comment lines.
 
 use syn::visit::{self, Visit};
 
@@ -7,22 +7,34 @@ use crate::source::{Source, lines_of};
 const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
 const PARAMETERS_MAX: usize = 6;
+/// The width of rustfmt, which does not wrap comments itself.
+const COLUMNS_MAX: usize = 100;
 
-/// Complaints about one file and its functions.
+/// Reports an oversized file and its oversized functions.
 pub(crate) fn check(source: &Source) -> Vec<String> {
-    let mut functions = Functions { path: &source.path, complaints: Vec::new() };
+    let mut functions = Functions { path: &source.path, violations: Vec::new() };
     functions.visit_file(&source.file);
-    let mut complaints = functions.complaints;
+    let mut violations = functions.violations;
     if source.lines > FILE_LINES_MAX {
         let lines = source.lines;
-        complaints.push(format!("{}: {lines} lines without tests, at most 600", source.path));
+        violations.push(format!("{}: {lines} lines without tests, at most 600", source.path));
     }
-    complaints
+    violations
+}
+
+/// Reports comment lines that are too long. Table rows and URLs cannot be wrapped and are exempt.
+pub(crate) fn check_comment_width(path: &str, text: &str) -> Vec<String> {
+    let is_too_long = |line: &str| {
+        let is_wrappable = !line.ends_with('|') && !line.contains("://");
+        line.trim_start().starts_with("//") && is_wrappable && line.chars().count() > COLUMNS_MAX
+    };
+    let lines = (1..).zip(text.lines()).filter(|(_, line)| is_too_long(line));
+    lines.map(|(number, _)| format!("{path}:{number}: comment exceeds 100 columns")).collect()
 }
 
 struct Functions<'a> {
     path: &'a str,
-    complaints: Vec<String>,
+    violations: Vec<String>,
 }
 
 impl Functions<'_> {
@@ -31,13 +43,13 @@ impl Functions<'_> {
         let name = &signature.ident;
         let lines = lines_of(signature) + lines_of(body) - 1;
         if lines > FUNCTION_LINES_MAX {
-            self.complaints.push(format!("{at}: `{name}` has {lines} lines, at most 70"));
+            self.violations.push(format!("{at}: `{name}` has {lines} lines, at most 70"));
         }
         let typed = |input: &&syn::FnArg| matches!(input, syn::FnArg::Typed(_));
         let parameters = signature.inputs.iter().filter(typed).count();
         if parameters > PARAMETERS_MAX {
             let text = format!("{at}: `{name}` has {parameters} parameters, at most 6");
-            self.complaints.push(text);
+            self.violations.push(text);
         }
     }
 }
@@ -62,34 +74,41 @@ impl<'ast> Visit<'ast> for Functions<'_> {
 }
 
 #[cfg(test)]
-fn complaints(text: &str) -> usize {
+fn violations(text: &str) -> usize {
     check(&Source::parse("src/log/x.rs", text)).len()
 }
 
 #[test]
-fn long_functions_are_named() {
+fn long_functions_are_reported() {
     let body = |lines: usize| format!("fn f() {{\n{}}}\n", "    g();\n".repeat(lines - 2));
-    assert_eq!(complaints(&body(70)), 0);
-    assert_eq!(complaints(&body(71)), 1);
-    assert_eq!(complaints(&format!("impl X {{ {} }}", body(71))), 1);
-    assert_eq!(complaints(&format!("trait X {{ {} }}", body(71))), 1);
-    assert_eq!(complaints(&format!("#[cfg(test)]\nmod tests {{ {} }}", body(71))), 0);
+    assert_eq!(violations(&body(70)), 0);
+    assert_eq!(violations(&body(71)), 1);
+    assert_eq!(violations(&format!("impl X {{ {} }}", body(71))), 1);
+    assert_eq!(violations(&format!("trait X {{ {} }}", body(71))), 1);
+    assert_eq!(violations(&format!("#[cfg(test)]\nmod tests {{ {} }}", body(71))), 0);
 }
 
 #[test]
-fn many_parameters_are_named() {
-    assert_eq!(complaints("fn f(a: u8, b: u8, c: u8, d: u8, e: u8, g: u8) {}"), 0);
-    assert_eq!(complaints("fn f(a: u8, b: u8, c: u8, d: u8, e: u8, g: u8, h: u8) {}"), 1);
+fn many_parameters_are_reported() {
+    assert_eq!(violations("fn f(a: u8, b: u8, c: u8, d: u8, e: u8, g: u8) {}"), 0);
+    assert_eq!(violations("fn f(a: u8, b: u8, c: u8, d: u8, e: u8, g: u8, h: u8) {}"), 1);
     assert_eq!(
-        complaints("impl X { fn f(&self, a: u8, b: u8, c: u8, d: u8, e: u8, g: u8) {} }"),
+        violations("impl X { fn f(&self, a: u8, b: u8, c: u8, d: u8, e: u8, g: u8) {} }"),
         0
     );
 }
 
 #[test]
-fn long_files_are_named() {
-    assert_eq!(complaints(&"use a as b;\n".repeat(600)), 0);
-    assert_eq!(complaints(&"use a as b;\n".repeat(601)), 1);
+fn long_files_are_reported() {
+    assert_eq!(violations(&"use a as b;\n".repeat(600)), 0);
+    assert_eq!(violations(&"use a as b;\n".repeat(601)), 1);
     let tests = format!("#[cfg(test)]\nmod tests {{\n{}}}\n", "use a as b;\n".repeat(700));
-    assert_eq!(complaints(&tests), 0);
+    assert_eq!(violations(&tests), 0);
+}
+
+#[test]
+fn long_comment_lines_are_reported() {
+    let comment = |columns: usize| format!("    // {}", "é".repeat(columns - 7));
+    assert_eq!(check_comment_width("x.rs", &comment(100)).len(), 0);
+    assert_eq!(check_comment_width("x.rs", &comment(101)).len(), 1);
 }

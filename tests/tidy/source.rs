@@ -1,4 +1,4 @@
-//! The files of the project, read once, with what is test code told apart from what ships.
+//! Reads the project's files and separates product code from test code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,15 @@ pub(crate) struct Tree {
     pub(crate) root: PathBuf,
 }
 
-/// One Rust file that ships (no test file), parsed.
+/// A parsed Rust file of product code.
 pub(crate) struct Source {
-    /// From the project's folder, with `/`.
+    /// Relative to the project's folder, with `/` as the separator.
     pub(crate) path: String,
     /// Lines, not counting those of test modules inside.
     pub(crate) lines: usize,
     /// Without items under `#[cfg(test)]`.
     pub(crate) file: syn::File,
-    /// Modules below it that are files of tests.
+    /// Its submodules that are test files.
     test_modules: Vec<String>,
 }
 
@@ -30,7 +30,7 @@ impl Tree {
         Self { root: PathBuf::from(env!("CARGO_MANIFEST_DIR")) }
     }
 
-    /// What ships: `src` without its test files, which are those that a parent declares under `#[cfg(test)]`.
+    /// The product code: `src` without the files that a parent declares under `#[cfg(test)]`.
     pub(crate) fn product(&self) -> Vec<Source> {
         let paths = self.files(&["rs"]).into_iter().filter(|path| path.starts_with("src/"));
         let mut sources: Vec<Source> =
@@ -49,7 +49,8 @@ impl Tree {
         self.files(&kinds).into_iter().map(|path| (path.clone(), self.read(&path))).collect()
     }
 
-    /// Files with one of these endings, sorted, from the project's folder. Hidden folders and build output are left out.
+    /// The sorted relative paths of files with one of these extensions, without hidden folders and
+    /// build output.
     pub(crate) fn files(&self, endings: &[&str]) -> Vec<String> {
         let mut found = Vec::new();
         self.walk(Path::new(""), endings, &mut found);
@@ -68,7 +69,7 @@ impl Tree {
             let name = entry.file_name().into_string().expect("names are plain text");
             let path = folder.join(&name);
             if entry.file_type().expect("a type").is_dir() {
-                if !is_left_out(&name) {
+                if !is_excluded(&name) {
                     self.walk(&path, endings, found);
                 }
             } else if endings.iter().any(|e| name.ends_with(&format!(".{e}"))) {
@@ -78,7 +79,7 @@ impl Tree {
     }
 }
 
-fn is_left_out(folder: &str) -> bool {
+fn is_excluded(folder: &str) -> bool {
     let built = ["target", "node_modules", "highwater-data", "__pycache__"];
     folder.starts_with('.') || built.contains(&folder)
 }
@@ -107,7 +108,7 @@ impl Source {
         self.module().first().cloned().unwrap_or_default()
     }
 
-    /// Everything in it but the tests.
+    /// All tokens except those of tests.
     pub(crate) fn tokens(&self) -> TokenStream {
         self.file.to_token_stream()
     }

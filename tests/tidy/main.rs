@@ -1,35 +1,29 @@
-//! Holds the shape of the project: the import table and the fences of `ARCHITECTURE.md`, sizes of files and functions,
-//! words that must not ship, links, and that every API has a row, a handler and a wire test.
+//! Enforces the structure that `ARCHITECTURE.md` describes: layers, fences, import cycles, sizes of
+//! files and functions, forbidden macros, links, and the completeness of every API.
 //!
-//! Each rule is a function from sources to complaints, tested beside it on small inputs that break it.
+//! Each rule is a function from sources to violations, with unit tests on small inputs.
 
 #![allow(clippy::disallowed_methods, reason = "reads the sources themselves")]
 
-#[path = "tidy/apis.rs"]
 mod apis;
-#[path = "tidy/fences.rs"]
+mod cycles;
 mod fences;
-#[path = "tidy/layers.rs"]
 mod layers;
-#[path = "tidy/links.rs"]
 mod links;
-#[path = "tidy/paths.rs"]
 mod paths;
-#[path = "tidy/sizes.rs"]
 mod sizes;
-#[path = "tidy/source.rs"]
 mod source;
-#[path = "tidy/words.rs"]
 mod words;
 
 use std::sync::OnceLock;
 
 use source::{Source, Tree};
 
-/// Complaints about what ships, by rule. Parsing it takes longest, so it is done once for all tests.
+/// The violations in product code, by rule. Parsing is slow, so all tests share one pass.
 struct Findings {
     files: usize,
     layers: Vec<String>,
+    cycles: Vec<String>,
     fences: Vec<String>,
     sizes: Vec<String>,
     words: Vec<String>,
@@ -44,6 +38,7 @@ fn findings() -> &'static Findings {
         Findings {
             files: sources.len(),
             layers: each(layers::check),
+            cycles: cycles::check(&sources),
             fences: each(fences::check),
             sizes: each(sizes::check),
             words: each(words::check_product),
@@ -52,20 +47,25 @@ fn findings() -> &'static Findings {
     })
 }
 
-/// Fails with every complaint at once, so that one run shows all there is to fix.
+/// Fails with all violations at once.
 #[track_caller]
-fn expect_none(complaints: &[String]) {
-    assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));
+fn expect_none(violations: &[String]) {
+    assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
 }
 
 #[test]
-fn there_are_sources_for_the_rules_to_hold_of() {
+fn the_product_sources_are_found() {
     assert!(findings().files > 100);
 }
 
 #[test]
 fn modules_import_only_what_the_table_allows() {
     expect_none(&findings().layers);
+}
+
+#[test]
+fn no_import_cycle_passes_through_a_folder() {
+    expect_none(&findings().cycles);
 }
 
 #[test]
@@ -92,18 +92,25 @@ fn nothing_unfinished_ships() {
 fn no_file_names_a_machine_or_leaves_work_without_an_issue() {
     let texts = Tree::of_project().texts();
     assert!(texts.len() > 100, "the texts were not found");
-    let complaints: Vec<String> =
+    let violations: Vec<String> =
         texts.iter().flat_map(|(path, text)| words::check_text(path, text)).collect();
-    expect_none(&complaints);
+    expect_none(&violations);
 }
 
 #[test]
-fn links_in_the_documents_lead_somewhere() {
+fn comments_wrap_at_the_width_of_the_code() {
+    let tree = Tree::of_project();
+    let check = |path: &String| sizes::check_comment_width(path, &tree.read(path));
+    expect_none(&tree.files(&["rs"]).iter().flat_map(check).collect::<Vec<_>>());
+}
+
+#[test]
+fn links_in_the_documents_resolve() {
     expect_none(&links::check(&Tree::of_project()));
 }
 
 #[test]
-fn the_tests_that_the_page_on_faults_names_exist() {
+fn the_tests_named_in_the_faults_page_exist() {
     let tree = Tree::of_project();
     let sources: String = tree.files(&["rs"]).iter().map(|path| tree.read(path)).collect();
     expect_none(&links::check_test_names(&tree.read("docs/faults.md"), &sources));
