@@ -16,14 +16,14 @@
 //! A seed fixes the operations, the faults and the broker's random numbers, but not the
 //! interleaving of its threads, so a failure may need several runs to recur.
 //!
-//! To cover a new feature, add a variant to `operations::Operation`, a row to
-//! `generator::CHOICES`, the acknowledged state to the ledger, and its check to `oracles::audit`.
+//! To cover a new feature, add a variant to `operations::Operation`, a row to `generator::CHOICES`,
+//! the acknowledged state to the ledger, and its check to `oracles::audit`.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "a test may panic, and plays the machine and the operator"
+    reason = "tests panic, print, and use real files, threads and clocks"
 )]
 
 #[path = "../support/mod.rs"]
@@ -49,7 +49,7 @@ use highwater::env::{Random, SystemRandom};
 use self::runner::Case;
 
 const FIXED_SEEDS: u64 = 20;
-/// These found a fault. They are of value only as long as the generator draws the same operations.
+/// Seeds that found bugs. They are useful only while the generator draws the same operations.
 const REGRESSION_SEEDS: [u64; 5] =
     [2_663_606_113, 72_027_950, 1_931_206_446, 1_931_206_513, 1_931_207_144];
 

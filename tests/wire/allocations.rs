@@ -1,4 +1,4 @@
-//! How much memory the process holds: the tests of bad input look at it.
+//! A global allocator that counts the memory use of the whole test process.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,7 +54,8 @@ unsafe impl GlobalAlloc for Counting {
         self.peak.fetch_max(before + layout.size(), Ordering::Relaxed);
         self.total.fetch_add(layout.size(), Ordering::Relaxed);
         self.largest.fetch_max(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller's promises are those that the system asks for.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract, which is all that `PerThread`
+        // requires.
         unsafe { PerThread.alloc(layout) }
     }
 

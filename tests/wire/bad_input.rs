@@ -1,5 +1,5 @@
-//! Bytes that no client should send: the broker closes the connection or names the error, goes on, and holds no more memory
-//! than what arrived.
+//! Malformed input. The broker must close the connection or return an error, keep running, and
+//! allocate memory only for bytes that have arrived.
 
 use std::collections::HashMap;
 
@@ -18,20 +18,20 @@ use crate::synthetic::{self, versions};
 const METADATA: i16 = 3;
 const MEBIBYTE: usize = 1024 * 1024;
 
-/// The broker still answers.
+/// Asserts that the broker still responds.
 async fn assert_alive(broker: &TestBroker) {
     let mut peer = Peer::connect(broker.address).await;
-    assert!(peer.ask(api(18), 0, &[]).await.is_some(), "the broker answers no more");
+    assert!(peer.ask(api(18), 0, &[]).await.is_some(), "the broker stopped responding");
 }
 
-/// The connection ends, or the request is answered with an error; both are fine.
+/// Reads until the connection closes. Both a response and a disconnect are acceptable.
 async fn answered_or_closed(peer: &mut Peer) {
-    // Says that no more is coming, so that a frame that the broker takes for unfinished ends as well.
+    // Half-close, so that the broker also gives up on a frame that it considers incomplete.
     let _ = peer.stream.shutdown().await;
     while peer.frame().await.is_some() {}
 }
 
-/// The shortest capture of each (API, version) served.
+/// The shortest capture of each supported API and version.
 fn shortest_captures() -> Vec<captures::Capture> {
     let mut shortest = HashMap::new();
     for capture in captures::all() {
@@ -52,7 +52,8 @@ async fn requests_cut_at_every_byte_leave_the_broker_standing() {
     let broker = TestBroker::start().await;
     for capture in shortest_captures() {
         for len in (0..capture.request.len()).step_by(tier::sweep_stride()) {
-            // As a frame of its own, with a length that fits, and as a frame whose rest never comes.
+            // Send the prefix both as a complete frame with a matching length and as a frame that
+            // never completes.
             let mut whole = Peer::connect(broker.address).await;
             whole.send_frame(&capture.request[..len]).await;
             answered_or_closed(&mut whole).await;
@@ -90,7 +91,7 @@ async fn random_frames_leave_the_broker_standing() {
     broker.stop().await;
 }
 
-/// Noise, or a sound body with one byte changed.
+/// Returns random bytes, or a valid body with one byte changed.
 fn damaged(dice: &SeededRandom, api: &Api, version: i16, noise: Vec<u8>) -> Vec<u8> {
     let mut body = synthetic::body(api, version).to_vec();
     if body.is_empty() || dice.next_u64().is_multiple_of(2) {
@@ -114,7 +115,7 @@ async fn counts_that_nobody_can_send_close_the_connection_and_reserve_nothing() 
             peer.closed().await;
         }
     }
-    // The generated decoder alone would have asked for more than a hundred GB and ended the process.
+    // Without the guard, the generated decoder would request over 100 GB and abort the process.
     assert!(largest_bytes() < 64 * MEBIBYTE, "an allocation of {}", largest_bytes());
     assert_alive(&broker).await;
     broker.stop().await;

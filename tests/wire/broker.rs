@@ -1,4 +1,4 @@
-//! A broker in this process, on a port of its own and in a directory of its own.
+//! An in-process broker with its own port and data directory.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -10,26 +10,26 @@ use highwater::env::{Env, ManualClock};
 
 use crate::support::data_directories::DataDirectories;
 
-/// A running broker; its directory goes away with it.
+/// A running broker. Its directory is removed when it is dropped.
 pub(crate) struct TestBroker {
     pub(crate) address: SocketAddr,
     pub(crate) running: Running,
-    /// Looked at strictly in the end.
+    /// Verified strictly when it is dropped.
     directory: DataDirectories,
 }
 
 impl TestBroker {
-    /// With the defaults.
+    /// Starts a broker with the default settings.
     pub(crate) async fn start() -> Self {
         Self::start_with(|_| {}).await
     }
 
-    /// With settings changed by `change`.
+    /// Starts a broker whose default settings are modified by `change`.
     pub(crate) async fn start_with(change: impl FnOnce(&mut BrokerSettings)) -> Self {
         Self::start_from(BrokerSettings::default(), change).await
     }
 
-    /// With settings as the command line gives them.
+    /// Starts a broker with settings given as on the command line.
     pub(crate) async fn start_set(settings: &[(&str, &str)]) -> Self {
         Self::start_from(given(settings), |_| {}).await
     }
@@ -44,7 +44,8 @@ impl TestBroker {
         (Self::start_in(env, given(settings), |_| {}).await, clock)
     }
 
-    /// With `base` but for what every test has of its own, changed by `change`.
+    /// Starts a broker from `base` with a private listener and directory, then modified by
+    /// `change`.
     pub(crate) async fn start_from(
         base: BrokerSettings,
         change: impl FnOnce(&mut BrokerSettings),
@@ -75,7 +76,7 @@ impl TestBroker {
         Self { address: running.addresses()[0], running, directory }
     }
 
-    /// Names of the directories of partitions, in order.
+    /// Lists the partition directories in sorted order.
     pub(crate) fn partition_directories(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.directory.path()).expect("the directory is there");
         let entries = entries.map(|entry| entry.expect("an entry"));
@@ -86,14 +87,14 @@ impl TestBroker {
         names
     }
 
-    /// Stops it as a signal would.
+    /// Shuts the broker down cleanly, as SIGTERM would.
     pub(crate) async fn stop(self) {
         self.running.stop().await.expect("the logs close");
         drop(self.directory);
     }
 }
 
-/// Settings as the command line gives them.
+/// Parses settings given as on the command line.
 pub(crate) fn given(settings: &[(&str, &str)]) -> BrokerSettings {
     let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let flags = settings.iter().map(owned).collect();

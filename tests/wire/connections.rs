@@ -1,4 +1,4 @@
-//! Life and death of connections: limits, idle time, memory, a stop.
+//! The connection lifecycle: limits, memory, disconnects and shutdown.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn one_address_gets_so_many_connections_and_no_more() {
     assert!(ping(&mut first).await && ping(&mut second).await);
     Peer::connect(broker.address).await.closed().await;
     drop(first);
-    // The broker sees the end of the first in its own time.
+    // The broker notices the disconnect asynchronously.
     while !ping(&mut Peer::connect(broker.address).await).await {}
     broker.stop().await;
 }
@@ -46,7 +46,7 @@ async fn connections_beyond_the_total_wait_for_their_turn() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_come_too_fast_wait_and_are_served() {
     let broker = TestBroker::start_with(|settings| settings.max_connection_creation_rate = 5).await;
-    // Ten seconds' worth may come at once. On a slow machine more are let in meanwhile.
+    // A burst of ten seconds' worth is allowed. On a slow machine the quota refills meanwhile.
     let held_back = &broker.broker().metrics.connections_held_back;
     let mut served = 0;
     while held_back.get() == 0 {
@@ -133,7 +133,7 @@ async fn a_stop_does_not_wait_for_members_that_wait_for_others() {
     first.join().await;
     first.joined().await;
     first.sync(&[]).await;
-    // It waits for the first one, which has a minute to join again.
+    // The second member waits for the first, which has a minute to rejoin.
     let mut second = Member::new(broker.address, "g", 9).await;
     second.join().await;
     first.hears_of_a_rebalance().await;
@@ -156,7 +156,7 @@ async fn a_request_behind_a_waiting_fetch_is_answered_behind_it() {
     peer.send_frame(&request(api(API_VERSIONS), 0, 2, &[])).await;
     let ids: Vec<_> = [peer.frame().await, peer.frame().await]
         .into_iter()
-        .map(|answer| answer.expect("an answer")[3])
+        .map(|answer| answer.expect("a response")[3])
         .collect();
     assert_eq!(ids, [1, 2]);
     broker.stop().await;

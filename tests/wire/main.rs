@@ -1,11 +1,12 @@
-//! The Kafka protocol over bytes and sockets, held against what Apache Kafka and its clients sent.
+//! The Kafka protocol at the byte and socket level, compared with recordings of Apache Kafka and
+//! its clients.
 
 #![allow(
     missing_docs,
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::print_stdout,
-    reason = "a test may panic, and plays the machine and the operator"
+    reason = "tests panic, print, and use real files, threads and clocks"
 )]
 
 #[path = "../support/mod.rs"]

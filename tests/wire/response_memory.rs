@@ -45,18 +45,18 @@ async fn broker_with_a_long_answer() -> TestBroker {
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_that_ask_for_everything_take_turns_for_memory_and_all_are_answered() {
     let broker = broker_with_a_long_answer().await;
-    let mut asking = Vec::new();
+    let mut clients = Vec::new();
     for _ in 0..PEERS {
         let address = broker.address;
-        asking.push(tokio::spawn(async move {
+        clients.push(tokio::spawn(async move {
             let mut peer = Peer::connect(address).await;
             let answer = peer.ask(api(METADATA), METADATA_VERSION, &everything()).await;
             answer.expect("a response").len()
         }));
     }
     let memory = &broker.broker().answer_memory;
-    for asking in asking {
-        let len = asking.await.expect("the task succeeds");
+    for client in clients {
+        let len = client.await.expect("the task succeeds");
         assert!(len > 10_000 * 20, "{len} bytes");
         assert!(memory.used_bytes() <= ANSWERS_BYTES_MAX, "{}", memory.used_bytes());
     }

@@ -1,4 +1,4 @@
-//! The cleaner in a running broker: when it looks, what it leaves, what a failure costs.
+//! The log cleaner in a running broker: when it runs, what it retains, and how it handles failures.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -14,7 +14,7 @@ use crate::support::logs::bytes_of;
 
 const KEYS: usize = 5;
 
-/// Segments of a few batches, cleaned whenever there is something.
+/// Small segments that are cleaned as soon as any are dirty.
 const COMPACT: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "1000"),
@@ -38,7 +38,7 @@ fn keyed(key: usize, value: &str) -> Vec<u8> {
     batch.build().unwrap()
 }
 
-/// Sends `count` records whose keys take turns; the values are numbers from `from` on.
+/// Sends `count` records with rotating keys and consecutive values starting at `from`.
 async fn send(life: &Life, topic: &str, from: usize, count: usize) {
     for number in from..from + count {
         let batch = keyed(number % KEYS, &format!("{number}"));
@@ -46,7 +46,7 @@ async fn send(life: &Life, topic: &str, from: usize, count: usize) {
     }
 }
 
-/// Waits until the cleaner has come so far that `done` holds of the values that are left.
+/// Waits until `done` accepts the number of records that remain in the topic.
 async fn cleaned(node: &Node, life: &Life, topic: &str, done: impl Fn(usize) -> bool) {
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
     while !done(life.values(topic, 0, 0).await.len()) {
@@ -54,7 +54,7 @@ async fn cleaned(node: &Node, life: &Life, topic: &str, done: impl Fn(usize) -> 
     }
 }
 
-/// Where the active segment of partition 0 begins.
+/// The base offset of the active segment of partition 0.
 fn active_base(node: &Node, topic: &str) -> usize {
     let entries = std::fs::read_dir(node.path().join(format!("{topic}-0"))).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -62,7 +62,7 @@ fn active_base(node: &Node, topic: &str) -> usize {
     bases.max().expect("a segment")
 }
 
-/// The newest value of each key among `values`, which are numbers that count up.
+/// Returns the latest value of each key. `values` must be increasing numbers.
 fn newest(values: &[(i64, String)]) -> BTreeMap<usize, String> {
     let numbers = values.iter().map(|(_, value)| value.parse::<usize>().unwrap());
     numbers.map(|number| (number % KEYS, number.to_string())).collect()
@@ -74,7 +74,7 @@ async fn of_each_key_the_newest_record_stays_at_its_offset() {
     let life = node.start();
     life.create("t", 1, COMPACT);
     send(&life, "t", 0, 300).await;
-    // What the active segment holds is not cleaned.
+    // The active segment is not cleaned.
     cleaned(&node, &life, "t", |left| left < 30).await;
     let values = life.values("t", 0, 0).await;
     assert!(values.iter().all(|(offset, value)| offset.to_string() == *value));
@@ -82,11 +82,11 @@ async fn of_each_key_the_newest_record_stays_at_its_offset() {
         (295..300).map(|number: usize| (number % KEYS, number.to_string())).collect();
     assert_eq!(newest(&values), expected);
     let from_gap = life.values("t", 0, 7).await;
-    assert_eq!(newest(&from_gap), expected, "a reader in a gap gets what follows it");
+    assert_eq!(newest(&from_gap), expected, "a fetch in a gap returns later records");
     life.stop().await;
 
     let life = node.start();
-    assert_eq!(newest(&life.values("t", 0, 0).await), expected, "after a clean stop");
+    assert_eq!(newest(&life.values("t", 0, 0).await), expected, "after a clean shutdown");
     life.crash().await;
     let life = node.start();
     assert_eq!(newest(&life.values("t", 0, 0).await), expected, "after a crash");
@@ -112,7 +112,7 @@ async fn a_fetch_at_every_offset_of_a_cleaned_range_gets_on() {
         let fetched = life.read("t", 0, offset).await.expect("readable");
         let bytes = bytes_of(&fetched.records);
         let first = scan(&bytes).next().unwrap_or_else(|| panic!("nothing at {offset}")).1;
-        assert!(first.last_offset().get() >= offset, "what is at {offset} ends before it");
+        assert!(first.last_offset().get() >= offset, "the first batch ends before {offset}");
     }
     life.stop().await;
     node.check();
@@ -124,7 +124,7 @@ async fn a_changed_policy_changes_neither_offsets_nor_what_is_read() {
     let mut life = node.start();
     life.create("t", 1, COMPACT);
     send(&life, "t", 0, 300).await;
-    // All that can be cleaned is: up to the active segment.
+    // Wait until everything below the active segment is cleaned.
     let most = KEYS + 300 - active_base(&node, "t");
     cleaned(&node, &life, "t", |left| left <= most).await;
     let values = life.values("t", 0, 0).await;
@@ -153,7 +153,8 @@ async fn a_topic_that_becomes_compacted_is_cleaned() {
     life.stop().await;
 }
 
-/// What may be lost with the power does not take the place of what is on disk: where producers wait for no sync, the cleaner does.
+/// A record that a power cut could lose must not supersede one that is on disk. If producers do not
+/// wait for the sync, the cleaner must.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_cleaned_before_it_is_synced() {
     let node = node(&[]);
@@ -170,9 +171,9 @@ async fn nothing_is_cleaned_before_it_is_synced() {
         let batch = batch.build().unwrap();
         life.send("t", 0, Acks::All, &batch).await.expect("acknowledged");
     }
-    let Lookup::Open(partition) = life.find("t", 0) else { panic!("it was written to") };
+    let Lookup::Open(partition) = life.find("t", 0) else { panic!("the log is not open") };
     let has_begun = || node.path().join("t-0/00000000000000000000.log.cleaned").exists();
-    // Until the cleaner has looked, and done the one or the other.
+    // Wait until the cleaner has either deferred the log or started to clean it.
     while !partition.cleaning().take_waits_for_settled() && !has_begun() {
         tokio::task::yield_now().await;
     }
@@ -191,7 +192,7 @@ async fn a_damaged_log_is_left_alone_and_the_others_are_cleaned() {
     let node = node(&[]);
     node.directories.are_spoilt();
     let life = node.start();
-    // Nothing is cleaned before the damage is done.
+    // A dirty ratio of 1.0 keeps the cleaner away until the log is damaged.
     let lazy: Vec<(&str, &str)> = COMPACT
         .iter()
         .map(|(key, value)| (*key, if value.starts_with("0.") { "1.0" } else { *value }))
@@ -213,14 +214,14 @@ async fn a_damaged_log_is_left_alone_and_the_others_are_cleaned() {
     life.broker.metrics.expose(&mut metrics);
     let row = "kafka_log_logcleanermanager_uncleanable_partitions_count{reason=\"damaged\"} 1";
     assert!(metrics.contains(row), "{metrics}");
-    let Lookup::Open(bad) = life.find("bad", 0) else { panic!("it is open") };
-    assert!(!bad.directory().is_offline(), "it is read and written as before");
+    let Lookup::Open(bad) = life.find("bad", 0) else { panic!("the log is not open") };
+    assert!(!bad.directory().is_offline(), "the directory stays online");
     life.stop().await;
 }
 
-/// A node whose cleaner maps so many keys at a time.
+/// A node whose cleaner key map holds `keys` keys.
 fn node_that_maps(keys: usize) -> Node {
-    // A slot has 24 bytes, and one of them stays free.
+    // A slot takes 24 bytes, and one slot always stays empty.
     node(&[("log.cleaner.dedupe.buffer.size", &(24 * (keys + 1)).to_string())])
 }
 
@@ -234,7 +235,7 @@ async fn a_log_with_more_keys_than_the_map_takes_is_cleaned_in_several_passes() 
     let expected: BTreeMap<usize, String> =
         (95..100).map(|number: usize| (number % KEYS, number.to_string())).collect();
     assert_eq!(newest(&life.values("t", 0, 0).await), expected);
-    assert!(*node.faults.cleaner_checkpoints.borrow() > 10, "each pass says how far it came");
+    assert!(*node.faults.cleaner_checkpoints.borrow() > 10, "each pass writes a checkpoint");
     assert_eq!(life.broker.metrics.cleaner_uncleanable.of_all(), 0);
     life.stop().await;
     node.check();
@@ -289,7 +290,7 @@ async fn a_deleted_topic_takes_its_cleaning_with_it() {
     for round in 0..5 {
         life.create("t", 1, COMPACT);
         send(&life, "t", 0, 150).await;
-        // The throttled cleaner is most likely in the middle of it.
+        // The throttled cleaner is most likely still working on the log.
         life.delete("t");
         let left: Vec<String> = node.names("t-0").into_iter().filter(|n| n == "t-0").collect();
         assert!(left.is_empty(), "round {round}");

@@ -1,4 +1,4 @@
-//! How far groups are behind, across the lives of a broker.
+//! Consumer group lag across restarts, and the group coordinator's memory budget and read errors.
 
 use std::sync::atomic::Ordering;
 
@@ -13,12 +13,12 @@ use crate::support::batches::batch;
 use crate::support::broker::{Life, Node};
 use crate::support::group_requests::{call, commit_request, offset_of};
 
-/// When the record of an offset was written.
+/// The timestamp of the record at `offset`.
 fn time_of(offset: i64) -> Timestamp {
     Timestamp::new(1_700_000_000_000 + offset * 1_000)
 }
 
-/// A topic `t` of one partition with records 0 to 4 in two batches.
+/// Creates the single-partition topic `t` with offsets 0 to 4 in two batches.
 async fn filled(life: &Life) {
     life.create("t", 1, &[]);
     for offsets in [0..2, 2..5] {
@@ -31,7 +31,7 @@ async fn filled(life: &Life) {
 async fn commit(life: &Life, group: &str, topic: &str, offset: i64) {
     let GroupReply::CommitOffsets(answer) = try_commit(life, group, topic, offset).await.unwrap()
     else {
-        panic!("another answer");
+        panic!("unexpected reply type");
     };
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }
@@ -52,7 +52,7 @@ async fn lags(life: &Life) -> GroupLags {
     lags
 }
 
-/// Lag in records and the time of the first of them, of the only group and its only offset.
+/// Returns the lag of the only committed offset, and the timestamp of the first unconsumed record.
 async fn lag(life: &Life) -> (Option<i64>, Option<Timestamp>) {
     let lags = lags(life).await;
     let [group] = &lags.groups[..] else { panic!("{lags:?}") };
@@ -89,13 +89,13 @@ async fn after_a_clean_stop_lag_is_known_and_no_log_is_opened_for_it() {
     life.stop().await;
 
     let life = node.start();
-    assert_eq!(lag(&life).await, (Some(2), None), "its records are not looked at");
-    assert!(matches!(life.find("t", 0), Lookup::Closed(_)), "a question opens nothing");
+    assert_eq!(lag(&life).await, (Some(2), None), "no record is read");
+    assert!(matches!(life.find("t", 0), Lookup::Closed(_)), "a lag query opens no log");
     assert_eq!(life.values("t", 0, 0).await.len(), 5);
-    assert_eq!(lag(&life).await, (Some(2), Some(time_of(3))), "now it is open");
+    assert_eq!(lag(&life).await, (Some(2), Some(time_of(3))), "the log is open now");
     commit(&life, "g2", "untouched", 0).await;
     let lags = lags(&life).await;
-    assert_eq!(lags.groups[1].partitions[0].lag, Some(0), "nobody has written there");
+    assert_eq!(lags.groups[1].partitions[0].lag, Some(0), "the partition is empty");
     life.stop().await;
 }
 
@@ -109,7 +109,7 @@ async fn after_a_crash_lag_is_that_of_the_recovered_log() {
 
     let life = node.start();
     let (lag_before, _) = lag(&life).await;
-    assert!(lag_before.is_none_or(|lag| lag == 2), "never told from an old checkpoint");
+    assert!(lag_before.is_none_or(|lag| lag == 2), "a stale checkpoint was used");
     assert_eq!(life.values("t", 0, 0).await.len(), 5);
     assert_eq!(lag(&life).await, (Some(2), Some(time_of(3))));
     life.stop().await;
@@ -153,7 +153,7 @@ async fn groups_take_their_part_of_the_byte_budget_and_known_ones_go_on_when_it_
     commit(&life, "group-0", "t", 2).await;
     life.stop().await;
 
-    // What the log holds is read again, whatever there is room for.
+    // The existing state is loaded even if it exceeds the budget.
     let node = Node { budget_bytes: 20_000, ..node };
     let life = node.start();
     assert_eq!(lags(&life).await.groups.len(), groups);
@@ -169,7 +169,7 @@ async fn groups_take_their_part_of_the_byte_budget_and_known_ones_go_on_when_it_
     life.stop().await;
 }
 
-/// The shard in memory is thrown away, so that the next command reads its log.
+/// Fails a write to unload the shard, so that the next command reloads it from its log.
 async fn forget_the_shard(life: &Life, node: &Node) {
     node.faults.full.store(true, Ordering::SeqCst);
     let refused = try_commit(life, "g", "t", 2).await;
@@ -179,7 +179,7 @@ async fn forget_the_shard(life: &Life, node: &Node) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinators_topic_that_is_deleted_while_its_log_is_read_is_no_fault_of_the_disk() {
-    // Without room for tails in memory, so that files are read.
+    // The budget is too small for a tail cache, so the files are read.
     let node = Node { budget_bytes: 20_000, ..Node::new() };
     let life = node.start();
     life.create("t", 1, &[]);
@@ -188,7 +188,7 @@ async fn a_coordinators_topic_that_is_deleted_while_its_log_is_read_is_no_fault_
     node.faults.fail_next_read(life.deletion(CONSUMER_OFFSETS));
     let refused = try_commit(&life, "g", "t", 3).await;
     assert!(matches!(refused, Err(CoordinatorError::Call(CallError::NotAvailable))), "{refused:?}");
-    assert!(!life.is_offline(), "the directory was blamed");
+    assert!(!life.is_offline(), "the log directory went offline");
     life.send("t", 0, Acks::All, &batch(&[(b"value".as_slice(), 0)], None)).await.unwrap();
     life.stop().await;
 }

@@ -1,5 +1,5 @@
-//! Coordinators in a running broker: memory pressure, batch sizes, recreated topics, and what the
-//! HTTP port shows of them.
+//! Coordinators in a running broker: memory pressure, batch sizes, recreated topics, and their
+//! metrics and readiness.
 
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ async fn assignments_stop_growing_while_the_pool_is_full() {
         let assignment = heartbeat(group, epoch).await.assignment;
         assigned += usize::from(assignment.is_some_and(|it| !it.topic_partitions.is_empty()));
     }
-    // Each takes at least 40 bytes for each partition, of a pool of 512 KiB.
+    // An assignment takes at least 40 bytes per partition, out of a pool of 512 KiB.
     assert!((1..=7).contains(&assigned), "{assigned} groups were assigned the topic");
     life.stop().await;
 }
@@ -150,7 +150,7 @@ async fn a_recreated_topic_inherits_neither_offsets_nor_the_marker_of_an_open_tr
     let mut producer = Producer::begin(&life, "id", TransactionVersion::V1).await;
     producer.add(&life, &[("t", 0)]).await;
     producer.send(&life).await.unwrap();
-    // The tombstones are never written.
+    // Stop the group coordinator so that it writes no offset tombstones.
     life.broker.stop_groups();
     life.delete("t");
     life.create("t", 1, &[]);
@@ -212,7 +212,7 @@ async fn a_shard_that_cannot_be_loaded_is_named_by_the_readiness_probe() {
     assert!(ready.contains(&format!("{CONSUMER_OFFSETS}-{shard} is offline")), "{ready}");
     assert!(ready.contains("highwater repair"), "{ready}");
     assert!(get(&life, "/healthz").await.starts_with("HTTP/1.1 200 "));
-    // The node checks its logs at the end.
+    // Undo the damage, because the node verifies its logs when it is dropped.
     bytes[80] ^= 1;
     std::fs::write(&segment, &bytes).unwrap();
     life.stop().await;

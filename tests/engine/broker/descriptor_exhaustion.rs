@@ -1,4 +1,4 @@
-//! A lack of descriptors passes, wherever it strikes.
+//! The broker recovers from running out of file descriptors, in any operation.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -21,7 +21,7 @@ async fn a_directory_sync_is_retried_and_nothing_is_visible_before_it_succeeds()
     life.create("t", 1, &[("internal.segment.bytes", "100")]);
     life.send_value("t", "first").await;
     node.faults.no_descriptor_for_directory_sync.store(true, SeqCst);
-    // It begins a segment, whose name must be synced.
+    // This batch rolls a segment, which needs a directory sync.
     let record = batch(&[(b"second", now())], None);
     let sent = life.send("t", 0, Acks::All, &record).await;
     assert!(matches!(sent, Err(ProduceError::TimedOut)), "{sent:?}");

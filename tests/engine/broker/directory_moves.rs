@@ -1,4 +1,5 @@
-//! Partitions that move to another log directory while they are written and read; killed at every step.
+//! Moving partitions between log directories under concurrent produce and fetch, and with a crash
+//! at every step.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ fn open(life: &Life, topic: &str) -> Arc<Partition> {
     match life.find(topic, 0) {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => closed.open().unwrap(),
-        Lookup::Unknown => panic!("{topic} is there"),
+        Lookup::Unknown => panic!("{topic} does not exist"),
     }
 }
 
@@ -37,7 +38,7 @@ fn begin_move(life: &Life, topic: &str, to: &std::path::Path) -> Result<(), Move
     life.broker.move_partition(&name(topic), &to.to_string_lossy())
 }
 
-/// Waits for the end of a move, however it ends.
+/// Waits until a move has completed, failed or been cancelled.
 async fn ended(life: &Life, topic: &str) {
     let broker = Arc::clone(&life.broker);
     let name = name(topic);
@@ -49,7 +50,8 @@ fn elsewhere(node: &Node, life: &Life, topic: &str) -> PathBuf {
     node.paths().into_iter().find(|path| *path != here).unwrap()
 }
 
-/// Directories of the partition in all log directories, by kind.
+/// Returns the log directories that hold the partition, and the suffixes of its other directories
+/// (`future`, `delete`).
 fn directories(node: &Node, topic: &str) -> (Vec<PathBuf>, Vec<String>) {
     let (mut current, mut others) = (Vec::new(), Vec::new());
     for path in node.paths() {
@@ -88,16 +90,16 @@ async fn a_partition_moves_with_everything_and_the_next_start_finds_it_there() {
     assert_eq!(named(&life, "t"), to);
     assert_eq!(life.values("t", 0, 0).await, before);
     assert_eq!(life.broker.metrics.moves_made.get(), 1);
-    // Of the idempotent producer everything is known: the last batch again is a duplicate, the next one follows.
+    // The producer state moved too: the last batch is a duplicate, and the next one is accepted.
     assert!(life.send("t", 0, Acks::All, &sequenced("39", 39)).await.unwrap().duplicate);
     life.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap();
     assert_eq!(directories(&node, "t").0, std::slice::from_ref(&to));
     life.broker.run_due_jobs();
     while !directories(&node, "t").1.is_empty() {
-        // Housekeeping took the job before, and is at it.
+        // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
     }
-    // There and back again.
+    // Move the partition back.
     begin_move(&life, "t", &from).unwrap();
     ended(&life, "t").await;
     assert_eq!(place(&life, "t"), from);
@@ -167,7 +169,7 @@ async fn producers_and_consumers_notice_nothing_of_moves_to_and_fro() {
         async move {
             let mut next = 0;
             while !done.load(Ordering::Acquire) {
-                // From the middle on, again and again.
+                // Repeatedly re-read the second half of the log.
                 let from = next / 2;
                 let values = life.values("t", 0, from).await;
                 for (at, (offset, value)) in values.iter().enumerate() {
@@ -194,14 +196,14 @@ async fn producers_and_consumers_notice_nothing_of_moves_to_and_fro() {
     consumer.await.unwrap();
     assert_eq!(life.values("t", 0, 0).await.len(), sent as usize);
     assert_eq!(directories(&node, "t").0.len(), 1);
-    let life = Arc::into_inner(life).expect("nobody else has it");
+    let life = Arc::into_inner(life).expect("no other reference remains");
     life.crash().await;
     let life = node.start();
     assert_eq!(life.values("t", 0, 0).await.len(), sent as usize);
     life.stop().await;
 }
 
-/// The disk stops to take part after so many steps, as if the process had been killed there.
+/// The disk ignores all changes after `steps` steps, as if the process had been killed there.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_at_any_step_of_a_move_leaves_one_whole_partition() {
     let mut finished = 0;
@@ -241,7 +243,7 @@ async fn a_kill_at_any_step_of_a_move_leaves_one_whole_partition() {
             );
             return;
         }
-        assert!(steps < 500, "it comes to an end");
+        assert!(steps < 500, "the move never completes");
     }
 }
 
@@ -252,7 +254,7 @@ async fn moving_back_calls_a_move_off_and_removes_the_copy() {
     life.create("t", 1, &[]);
     life.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
     let (from, to) = (place(&life, "t"), elsewhere(&node, &life, "t"));
-    // The copy waits for its sync.
+    // Block the move at the sync of the future log.
     node.faults.hold_syncs();
     begin_move(&life, "t", &to).unwrap();
     let described = life.broker.directory_usage();
@@ -290,13 +292,13 @@ async fn deleting_the_topic_ends_its_move() {
     ended(&life, "t").await;
     life.broker.run_due_jobs();
     life.broker.moves.close();
-    // The housekeeping thread may be at the removal at this very moment.
+    // The housekeeping thread may be removing the directory concurrently.
     while !directories(&node, "t").1.is_empty() {
         life.broker.run_due_jobs();
         tokio::task::yield_now().await;
     }
     assert_eq!(directories(&node, "t").0, Vec::<PathBuf>::new());
-    Arc::into_inner(life).expect("nobody else has it").stop().await;
+    Arc::into_inner(life).expect("no other reference remains").stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -312,8 +314,8 @@ async fn a_target_that_fails_or_is_full_leaves_the_partition_where_it_is() {
     node.faults.full_when_cleaning.store(false, Ordering::SeqCst);
     assert_eq!(place(&life, "t"), from);
     assert_eq!(life.broker.metrics.moves_failed.get(), 1);
-    assert_eq!(directories(&node, "t").1, Vec::<String>::new(), "no copy is left");
-    assert!(life.broker.health.offline().is_empty(), "a full disk is no broken one");
+    assert_eq!(directories(&node, "t").1, Vec::<String>::new(), "no future log remains");
+    assert!(life.broker.health.offline().is_empty(), "a full disk stays online");
 
     if to != node.path() {
         node.faults.break_below(Some(&to));
@@ -340,7 +342,7 @@ async fn a_move_that_a_stop_interrupts_goes_on_at_the_next_start() {
     begin_move(&life, "t", &to).unwrap();
     let broker = Arc::clone(&life.broker);
     let stopping = tokio::task::spawn_blocking(move || broker.close());
-    // The stop has asked the mover to end before it waits for it.
+    // Shutdown tells the mover to stop before it waits for it.
     life.shutdown.requested().await;
     node.faults.release_syncs();
     stopping.await.unwrap().unwrap();
@@ -358,7 +360,7 @@ async fn what_cannot_be_moved_is_said() {
     let life = node.start();
     life.create("t", 1, &[]);
     let here = place(&life, "t");
-    assert!(begin_move(&life, "t", &here).is_ok(), "it is there already");
+    assert!(begin_move(&life, "t", &here).is_ok(), "a move to the same directory succeeds");
     let refused = begin_move(&life, "t", std::path::Path::new("/nowhere"));
     assert!(matches!(refused, Err(MoveRequestError::NoSuchDirectory)), "{refused:?}");
     let refused = begin_move(&life, "missing", &here);
@@ -368,7 +370,7 @@ async fn what_cannot_be_moved_is_said() {
     life.stop().await;
 }
 
-/// The mover changes the metadata on its own thread, and that wakes the group coordinator.
+/// The mover changes the metadata on its own thread, which wakes the group coordinator.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_completes_while_a_group_coordinator_is_loaded() {
     let node = Node::with_directories(2);

@@ -1,4 +1,4 @@
-//! A broker that starts on a full disk after a kill can give space back.
+//! A broker that restarts on a full disk after a crash can still free space.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,8 @@ async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
         only(life.broker.delete_records(vec![asked], LONG).finish().await)
     };
     delete().await.expect_err("the checkpoint cannot be written");
-    // The clock stands still, so no retention pass comes. The sync thread has a step in between.
+    // The clock is stopped, so no retention check runs. One step happens on the sync thread, so
+    // poll.
     let freed = async {
         while disk.used_bytes() + 20_000 > full {
             life.broker.run_due_jobs();

@@ -1,4 +1,5 @@
-//! Open files grow with the partitions that are in use now: not with all that there are, and not with their segments.
+//! The number of open files depends on the partitions in use, not on the total number of partitions
+//! or segments.
 
 use std::time::Instant;
 
@@ -11,10 +12,10 @@ use crate::support::broker::{LONG, Life, Node, now, only};
 
 const DURABILITIES: [&str; 2] = ["fsync", "os"];
 const PARTITIONS: i32 = 30;
-/// Between two looks for idle logs.
+/// The interval between checks for idle logs.
 const REST_MS: i64 = 10_000;
 
-/// Open files of the topic `t`, as the system tells.
+/// Counts the open files of topic `t` in `/proc/self/fd`.
 fn open_files(node: &Node) -> usize {
     let open = std::fs::read_dir("/proc/self/fd").unwrap().filter_map(Result::ok);
     let files = open.filter_map(|entry| std::fs::read_link(entry.path()).ok());
@@ -36,13 +37,13 @@ async fn with_a_record_in_each(node: &Node, durability: &str) -> Life {
     life
 }
 
-/// The look runs here or in the background, whoever sees first that it is due.
+/// Triggers the idle check, which runs either here or on the housekeeping thread.
 fn look(life: &Life, clock: &ManualClock) {
     clock.advance_ms(REST_MS);
     life.broker.run_due_jobs();
 }
 
-/// Another thread may be about to close them.
+/// Waits for the open file count, because another thread may still be closing files.
 fn await_open_files(node: &Node, count: usize) {
     let began = Instant::now();
     while open_files(node) != count {
@@ -56,14 +57,14 @@ async fn a_partition_that_nobody_writes_to_holds_no_descriptor_and_no_tail() {
     for durability in DURABILITIES {
         let (node, clock) = Node::in_frozen_time();
         let life = with_a_record_in_each(&node, durability).await;
-        assert_eq!(open_files(&node), PARTITIONS as usize, "those just written to");
+        assert_eq!(open_files(&node), PARTITIONS as usize, "one per recently written partition");
         let tails = life.broker.partitions.tail_bytes();
         assert!(tails <= 2_048 * PARTITIONS as usize, "{tails} bytes for a record in each");
         while open_files(&node) > 0 || life.broker.partitions.tail_bytes() > 0 {
             look(&life, &clock);
         }
-        assert_eq!(life.values("t", 3, 0).await.len(), 1, "it is read from its file");
-        assert_eq!(send(&life, 3).await, Offset::new(1), "and goes on where it was");
+        assert_eq!(life.values("t", 3, 0).await.len(), 1, "an idle log is readable");
+        assert_eq!(send(&life, 3).await, Offset::new(1), "an idle log accepts appends");
         life.stop().await;
     }
 }

@@ -1,5 +1,4 @@
-//! Groups and offsets that Apache Kafka left in its directories, asked of a broker that opens them: they are what Kafka said
-//! they were.
+//! A broker started on an Apache Kafka directory reports the same groups and offsets as Kafka did.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +18,7 @@ use crate::support::transactions::Producer;
 
 const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 
-/// A directory of Kafka, ready to be opened, and what Kafka said of the groups in it.
+/// Returns a node on a Kafka directory, and Kafka's description of its groups.
 fn taken(fixture: &str) -> (Node, Value) {
     let (directory, expected) = Golden::unpack(fixture, "data.tar.gz").into_parts();
     let groups = match expected.get("groups") {
@@ -28,7 +27,7 @@ fn taken(fixture: &str) -> (Node, Value) {
     };
     let node = Node::taking_over(directory);
     if fixture.starts_with("killed") {
-        // What is not opened here stays as the kill left it, with Kafka's preallocated indexes.
+        // Logs that this test does not open keep the preallocated indexes of the killed Kafka.
         node.directories.are_spoilt();
     }
     (node, groups)
@@ -56,7 +55,7 @@ async fn fetched(life: &Life, group: &str, require_stable: bool) -> OffsetFetchR
     answer
 }
 
-/// A group as Kafka's admin client prints it.
+/// Describes a group in the format recorded from Kafka's admin client.
 async fn printed(life: &Life, group: &ListedGroup) -> Value {
     let mut offsets = serde_json::Map::new();
     for topic in fetched(life, &group.group_id, false).await.topics {
@@ -78,7 +77,7 @@ async fn printed(life: &Life, group: &ListedGroup) -> Value {
     })
 }
 
-/// Kafka's word of the groups that are served here.
+/// Filters Kafka's groups to the supported types, which excludes share groups.
 fn served(groups: &Value) -> BTreeMap<String, Value> {
     let served = |group: &Value| group["type"] != "Share";
     let groups = groups.as_object().expect("groups").iter();
@@ -91,7 +90,7 @@ async fn groups_and_offsets_of_kafka_are_what_kafka_said_they_were() {
         let (node, groups) = taken(fixture);
         let expected = served(&groups);
         assert!(expected.len() > 5, "{fixture}");
-        // The second life reads what the first one made of it.
+        // The second run reads what the first one wrote.
         for life in 0..2 {
             let broker = node.start();
             let mut found = BTreeMap::new();
@@ -99,25 +98,26 @@ async fn groups_and_offsets_of_kafka_are_what_kafka_said_they_were() {
                 let printed = printed(&broker, &group).await;
                 found.insert(id, printed);
             }
-            assert_eq!(found, expected, "{fixture}, life {life}");
+            assert_eq!(found, expected, "{fixture}, run {life}");
             broker.stop().await;
         }
     }
 }
 
-/// Offset and code of two partitions in the group whose offset is in a transaction that Kafka left open.
+/// Returns the offset and error code of two partitions of the group that has a pending
+/// transactional commit.
 async fn pending(life: &Life) -> [(i64, i16); 2] {
     life.committed("g-pending", "offsets", true).await
 }
 
-/// Ends what Kafka left open, as its producer does, and waits until it has ended.
+/// Ends the transaction that Kafka left open, and waits until it is complete.
 async fn end_open(life: &Life, outcome: Outcome) {
     let id = "txn-left-open";
     let me = ProducerIdAndEpoch { id: ProducerId::new(2_001), epoch: ProducerEpoch::new(0) };
     let mut producer = Producer::known(id, me, TransactionVersion::V2);
     producer.end(life, outcome).await;
     assert_eq!(producer.me.epoch, ProducerEpoch::new(1));
-    // Whoever begins anew is answered once the end is everywhere.
+    // InitProducerId responds only after all markers are written.
     Producer::begin(life, id, TransactionVersion::V2).await;
 }
 

@@ -1,4 +1,5 @@
-//! Transactions in the directories of Apache Kafka: known here as Kafka describes them, and those that it left open go on and end.
+//! A broker started on an Apache Kafka directory reports the same transactions as Kafka did, and
+//! can continue and end the open ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,14 +19,14 @@ use crate::support::broker::{Life, Node, PASS_MS, only};
 use crate::support::golden::Golden;
 use crate::support::transactions::{Producer, describe};
 
-/// Directories, and the version of the clients that have written transactions there.
+/// Each fixture, with the transaction version of the clients that wrote it.
 const FIXTURES: [(&str, TransactionVersion); 4] =
     [("clean-4.4", V2), ("clean-4.3", V2), ("clean-3.9", V1), ("killed-4.4", V2)];
 
-/// It has written three records to one partition.
+/// The id and topic of the open transaction, which has written three records to one partition.
 const OPEN: (&str, &str) = ("txn-left-open", "txn-open");
 
-/// A directory of Kafka, ready to be opened, and what Kafka said of the transactions in it.
+/// Returns a node on a Kafka directory, and Kafka's description of its transactions.
 fn taken(fixture: &str) -> (Node, BTreeMap<String, Value>) {
     let (directory, expected) = Golden::unpack(fixture, "data.tar.gz").into_parts();
     let transactions = match expected.get("transactions") {
@@ -36,13 +37,13 @@ fn taken(fixture: &str) -> (Node, BTreeMap<String, Value>) {
     let transactions = transactions.map(|(id, told)| (id.clone(), told.clone())).collect();
     let node = Node::taking_over(directory);
     if fixture.starts_with("killed") {
-        // What is not opened here stays as the kill left it, with Kafka's preallocated indexes.
+        // Logs that this test does not open keep the preallocated indexes of the killed Kafka.
         node.directories.are_spoilt();
     }
     (node, transactions)
 }
 
-/// Every transactional id as Kafka's admin client prints it.
+/// Describes every transactional id in the format recorded from Kafka's admin client.
 async fn printed(life: &Life) -> BTreeMap<String, Value> {
     let list = || TransactionCommand::List(ListFilter::default());
     let mut ids = Vec::new();
@@ -72,16 +73,16 @@ async fn transactions_of_kafka_are_what_kafka_said_they_were() {
     for (fixture, _) in FIXTURES {
         let (node, expected) = taken(fixture);
         assert!(expected.len() >= 5, "{fixture}");
-        // The second life reads what the first one made of it.
+        // The second run reads what the first one wrote.
         for life in 0..2 {
             let broker = node.start();
-            assert_eq!(printed(&broker).await, expected, "{fixture}, life {life}");
+            assert_eq!(printed(&broker).await, expected, "{fixture}, run {life}");
             broker.stop().await;
         }
     }
 }
 
-/// The ends that consumers of either isolation are told.
+/// Returns the last stable offset and the high watermark.
 async fn ends(life: &Life) -> [i64; 2] {
     let mut ends = [0; 2];
     for (end, isolation) in
@@ -93,7 +94,7 @@ async fn ends(life: &Life) -> [i64; 2] {
     ends
 }
 
-/// Producers whose records a consumer of committed records must skip.
+/// Returns the producer ids of the aborted transactions in a `read_committed` fetch.
 async fn aborted(life: &Life) -> Vec<i64> {
     let asked = life.fetch_of(OPEN.1, 0, 0);
     let fetched = life.fetch_as(Isolation::ReadCommitted, asked, None).finish().await;
@@ -113,9 +114,13 @@ async fn what_kafka_left_open_goes_on_and_ends_here() {
             let me = ProducerIdAndEpoch { id: ProducerId::new(id), epoch: ProducerEpoch::new(0) };
             let mut producer = Producer::known(OPEN.0, me, version).with_sequence(3);
             let sent = only(producer.produce(&life, &[(OPEN.1, 0)]).finish().await);
-            assert_eq!(sent.expect("it goes on").base_offset.get(), end, "{fixture}");
+            assert_eq!(
+                sent.expect("the transaction continues").base_offset.get(),
+                end,
+                "{fixture}"
+            );
             producer.end(&life, outcome).await;
-            // Whoever begins anew is answered once the end is everywhere.
+            // InitProducerId responds only after all markers are written.
             Producer::begin(&life, OPEN.0, version).await;
             let skipped = if outcome == Outcome::Abort { vec![id] } else { Vec::new() };
             let ended = ([end + 2; 2], skipped);
@@ -130,7 +135,7 @@ async fn what_kafka_left_open_goes_on_and_ends_here() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_transaction_index_is_back_soon_after_it_was_needed() {
-    // Before Kafka wrote them: the pass of retention must not take the segments.
+    // Set the clock before the records' timestamps, so that retention deletes no segment.
     let clock = Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000)));
     let node = Node { clock: clock.clone(), ..taken("clean-4.4").0 };
     let index = node.path().join("txn-0/00000000000000000000.txnindex");

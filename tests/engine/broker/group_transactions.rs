@@ -1,4 +1,4 @@
-//! Offsets that transactions commit, in a broker with its logs: across its lives, under fencing, and under the cleaner.
+//! Transactional offset commits across restarts, producer fencing and log cleaning.
 
 use highwater::broker::CONSUMER_OFFSETS;
 use highwater::config::Sources;
@@ -26,12 +26,13 @@ const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 struct Committer(Producer);
 
 impl Committer {
-    /// Begins, and ends whatever its name had open: that is over when this returns.
+    /// Initializes the producer. Any open transaction of its id is complete when this returns.
     async fn init(life: &Life, id: &str, version: TransactionVersion) -> Self {
         Self(Producer::begin(life, id, version).await)
     }
 
-    /// In version 1 a producer says first that it will commit offsets.
+    /// Adds the group's offsets partition to the transaction, which version 1 requires before a
+    /// commit.
     async fn begin(&self, life: &Life) {
         if self.0.version == V2 {
             return;
@@ -41,7 +42,7 @@ impl Committer {
         self.0.add(life, &[(CONSUMER_OFFSETS, shard.get())]).await;
     }
 
-    /// Commits one offset of topic `t`; the code of the answer.
+    /// Commits one offset of topic `t` and returns the error code.
     async fn commit(&self, life: &Life, partition: i32, offset: i64) -> i16 {
         let Producer { id, me, version, .. } = &self.0;
         let partition = TxnOffsetCommitRequestPartition::default()
@@ -64,20 +65,20 @@ impl Committer {
         answer.topics[0].partitions[0].error_code
     }
 
-    /// Ends its transaction, and waits until it has.
+    /// Ends the transaction and waits until it is complete.
     async fn end(&mut self, life: &Life, outcome: Outcome) {
         self.0.end(life, outcome).await;
-        // Whoever begins anew waits for the end of what was before.
+        // InitProducerId waits for the previous transaction to complete.
         *self = Self::init(life, self.0.id.as_str(), self.0.version).await;
     }
 }
 
-/// Offset and code of both partitions.
+/// Returns the offset and error code of both partitions.
 async fn fetch(life: &Life, require_stable: bool) -> [(i64, i16); 2] {
     life.committed(GROUP, "t", require_stable).await
 }
 
-/// No write that a shard has decided was refused: that would have cost it its state.
+/// Asserts that no shard failed to append its records, which would have unloaded it.
 fn assert_nothing_was_refused(life: &Life) {
     assert_eq!(life.broker.metrics.coordinator_append_failures.of(CoordinatorOf::Groups).get(), 0);
 }
@@ -108,7 +109,7 @@ async fn offsets_count_when_their_transaction_is_committed_in_a_later_life() {
             assert_eq!(fetch(&life, false).await, [(-1, 0), (-1, 0)]);
             let life = next_life(&node, life, &between).await;
             assert_eq!(fetch(&life, true).await, [(-1, UNSTABLE_OFFSET_COMMIT), (-1, 0)]);
-            assert_eq!(producer.commit(&life, 1, 6).await, 0, "its transaction is open here");
+            assert_eq!(producer.commit(&life, 1, 6).await, 0, "the transaction is still open");
             producer.end(&life, Outcome::Commit).await;
             assert_eq!(fetch(&life, true).await, [(5, 0), (6, 0)]);
 
@@ -148,7 +149,7 @@ async fn a_fenced_producer_is_told_so_and_costs_the_shard_nothing() {
     }
 }
 
-/// Data records of the group's shard.
+/// Counts the data records in the group's `__consumer_offsets` partition.
 async fn records_left(life: &Life) -> usize {
     let shard = life.broker.group_shard(GROUP).expect("a shard").get();
     let (mut count, mut from) = (0, 0);

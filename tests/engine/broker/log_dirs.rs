@@ -1,4 +1,4 @@
-//! Several log directories: where partitions go, and what a directory that fails takes with it.
+//! Multiple log directories: partition placement, and the effect of a failed directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ async fn write_all(life: &Life, topic: &str, partitions: i32) {
     }
 }
 
-/// Partitions of a topic by the log directory that has a directory of theirs.
+/// Lists the partitions of `topic` that exist on disk in each log directory.
 fn held(node: &Node, topic: &str) -> BTreeMap<PathBuf, Vec<i32>> {
     let prefix = format!("{topic}-");
     let partitions = |path: &Path| {
@@ -36,7 +36,7 @@ fn held(node: &Node, topic: &str) -> BTreeMap<PathBuf, Vec<i32>> {
     node.paths().into_iter().map(|path| (path.clone(), partitions(&path))).collect()
 }
 
-/// The directory that the metadata names for each partition of a topic.
+/// Returns the directory that the metadata assigns to each partition of `topic`.
 fn named(life: &Life, topic: &str) -> Vec<DirectoryId> {
     let image = life.broker.metadata.image();
     let states = &image.topic(topic).unwrap().partitions;
@@ -54,7 +54,7 @@ fn path_of(life: &Life, id: DirectoryId) -> PathBuf {
     directories.find(|directory| directory.id() == id).unwrap().path().to_owned()
 }
 
-/// Partitions of topic `t` in the directory `path`, as the metadata has them.
+/// Returns the partitions of `t` that the metadata assigns to the directory `path`.
 fn in_directory(life: &Life, path: &Path) -> Vec<i32> {
     let named = named(life, "t");
     (0..).zip(named).filter(|(_, id)| path_of(life, *id) == path).map(|(index, _)| index).collect()
@@ -87,7 +87,7 @@ async fn a_partition_found_elsewhere_than_the_metadata_says_is_served_from_there
     let from = path_of(&life, named(&life, "t")[0]);
     life.stop().await;
     let to = node.paths().into_iter().find(|path| *path != from).unwrap();
-    // What an operator does who moves a directory by hand.
+    // Move the partition directory by hand, as an operator might.
     copy(&from.join("t-0"), &to.join("t-0"));
     std::fs::remove_dir_all(from.join("t-0")).unwrap();
     let life = node.start();
@@ -119,11 +119,11 @@ async fn of_two_directories_of_one_partition_the_one_counts_that_the_metadata_na
     let life = node.start();
     assert_eq!(path_of(&life, named(&life, "t")[0]), right);
     assert_eq!(life.values("t", 0, 0).await.len(), 1);
-    assert!(!wrong.join("t-0").exists(), "set aside: kafka would not start with both");
+    assert!(!wrong.join("t-0").exists(), "the duplicate is renamed, as Kafka rejects both");
     life.stop().await;
 }
 
-/// Some partitions of `t` lie in the second directory, which breaks. Those of the first are told first.
+/// Spreads `t` over two log directories and returns the partitions in the first and in the second.
 async fn broken(node: &Node) -> (Life, Vec<i32>, Vec<i32>) {
     let life = node.start();
     life.create("t", 4, &[]);
@@ -170,8 +170,8 @@ async fn a_directory_that_fails_takes_only_its_partitions_offline_until_the_next
         assert_served(&life, partition, 2).await;
     }
     assert_eq!(life.broker.health.offline().len(), 1);
-    assert!(!life.shutdown.is_requested(), "one is left");
-    // New partitions go to the one that works.
+    assert!(!life.shutdown.is_requested(), "one directory is still online");
+    // New partitions go to the remaining directory.
     life.create("later", 2, &[]);
     write_all(&life, "later", 2).await;
     life.stop().await;
@@ -210,7 +210,8 @@ async fn a_directory_that_cannot_be_used_at_the_start_takes_only_its_partitions_
     life.stop().await;
 }
 
-/// What a disk that was not mounted looks like: an empty directory, which must not be taken for one without partitions.
+/// An unmounted disk looks like an empty directory, which must not be mistaken for one without
+/// partitions.
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_of_a_directory_that_comes_back_empty_are_offline_and_not_made_anew() {
     let mut node = Node::with_directories(2);
@@ -311,7 +312,7 @@ async fn the_metadata_may_have_a_directory_of_its_own_which_holds_no_partition()
         assert!(named(&life, "t").iter().all(|id| registered.contains(id)));
         let held = held(&node, "t");
         assert_eq!(held.values().map(Vec::len).collect::<Vec<_>>(), [2, 2]);
-        // Nobody else may have it meanwhile.
+        // The metadata directory is locked too.
         assert!(matches!(node.try_start(), Err(OpenDirectoryError::Lock { .. })));
         match stop {
             "clean" => {
@@ -326,7 +327,7 @@ async fn the_metadata_may_have_a_directory_of_its_own_which_holds_no_partition()
         assert_eq!(names, [".lock", "__cluster_metadata-0", "meta.properties"]);
         assert!(node.paths().iter().all(|path| !path.join("__cluster_metadata-0").exists()));
     }
-    // Its identity is checked like that of any other.
+    // Its `meta.properties` is validated like that of a log directory.
     node.directories.are_spoilt();
     let identity = metadata.join("meta.properties");
     let other = std::fs::read_to_string(&identity).unwrap().replace("node.id=1", "node.id=2");

@@ -1,4 +1,5 @@
-//! Partition directories that are links, or that were removed or emptied while the broker was down.
+//! Partition directories that are symlinks, or that were removed or emptied while the broker was
+//! down.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -84,7 +85,7 @@ async fn a_removed_or_emptied_partition_is_offline_at_every_start_until_its_topi
         for (number, end) in [End::Stop, End::Kill].into_iter().enumerate() {
             let life = node.start();
             assert_offline(&life, cause).await;
-            // Has the checkpoints rewritten.
+            // Write to another topic, so that the checkpoints are rewritten.
             life.create(&format!("other{number}"), 1, &[]);
             life.send_value(&format!("other{number}"), "value").await;
             end.apply(life).await;
@@ -113,7 +114,7 @@ async fn without_a_manifest_the_checkpoints_reveal_the_loss_and_the_directory_ma
     fs::rename(elsewhere.path(), node.path().join("t-0")).unwrap();
     clock.advance_ms(5_000);
     life.broker.run_due_jobs();
-    // It might be a copy that is not complete yet.
+    // The directory could be an incomplete copy, so it is not opened automatically.
     assert_offline(&life, "restart the broker").await;
     life.stop().await;
     let life = node.start();
@@ -193,7 +194,7 @@ async fn a_deleted_link_spares_a_successor_at_its_target_however_that_is_spelled
     assert_eq!(node.names("t-0"), ["t-0"]);
     assert_eq!(life.values("t", 0, 0).await.len(), 3);
     life.stop().await;
-    // It checks its logs, which need the target.
+    // Dropping the node verifies its logs, which needs the symlink's target.
     drop(node);
 }
 
@@ -232,7 +233,8 @@ async fn a_linked_partition_moves_and_is_missed_in_its_new_place() {
     life.stop().await;
 }
 
-/// What a group's coordinator says of its committed offsets; `None` if it is not available.
+/// Returns the number of topics with committed offsets, or `None` if the coordinator is
+/// unavailable.
 async fn fetch_offsets(life: &Life, group: &str) -> Option<usize> {
     let asked = OffsetFetchRequestGroup::default()
         .with_group_id(text(group).into())

@@ -1,4 +1,4 @@
-//! The use cases of a whole broker within the process of the test.
+//! A whole broker, called in process without the network layer.
 
 mod cleaning;
 mod consumer_lag;

@@ -1,4 +1,4 @@
-//! The data path of a broker without sockets: acknowledgements and syncs, long polls, faults, restarts.
+//! The data path without sockets: acknowledgements and syncs, long polls, faults and restarts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,7 +30,8 @@ fn is_pending<T>(step: &Step<T>) -> bool {
     matches!(step, Step::Later(_))
 }
 
-/// A broker with topic `t`, whose partition has been opened and prepared by one record.
+/// Starts a broker with topic `t` and writes one record to each partition, which opens and prepares
+/// its log.
 async fn started(node: &Node, partitions: usize, configs: &[(&str, &str)]) -> Life {
     let life = node.start();
     life.create("t", partitions, configs);
@@ -49,7 +50,7 @@ async fn an_acks_all_reply_waits_for_the_sync_and_consumers_see_nothing_before()
     assert!(is_pending(&reply));
     assert_eq!(life.values("t", 0, 0).await.len(), 1, "not durable, not visible");
     let latest = life.list("t", OffsetQuery::Latest);
-    assert!(is_pending(&latest), "the end of the log waits for the sync, too");
+    assert!(is_pending(&latest), "ListOffsets waits for the sync too");
     node.faults.release_syncs();
     assert_eq!(only(reply.finish().await).unwrap().base_offset, Offset::new(1));
     assert_eq!(only(latest.finish().await).unwrap().offset, Offset::new(2));
@@ -82,7 +83,7 @@ async fn durability_os_neither_waits_nor_syncs() {
     life.stop().await;
 }
 
-/// A broker whose clock stands still until the test moves it, with topic `t`.
+/// Starts a broker with a manual clock and topic `t`.
 async fn started_in_frozen_time(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, Life) {
     let (node, clock) = Node::in_frozen_time();
     let life = started(&node, 1, configs).await;
@@ -109,7 +110,7 @@ async fn durability_interval_bounds_the_time_without_a_sync() {
     clock.advance_ms(199);
     assert_eq!(synced(&life).await, begin);
     clock.advance_ms(1);
-    // Housekeeping may have taken the job already and be about to ask.
+    // The housekeeping thread may have taken the job without having requested the sync yet.
     while synced(&life).await != Offset::new(2) {}
     life.stop().await;
 }
@@ -146,14 +147,14 @@ async fn a_disk_that_stalls_is_kept_off_the_async_threads_for_a_while() {
     let send = |life: &Life| life.produce("t", 0, Acks::All, &value("x"));
     node.faults.slow_writes(&clock, 5);
     assert!(matches!(send(&life), Step::Now(_)));
-    assert!(matches!(send(&life), Step::Now(_)), "5 ms are no stall");
+    assert!(matches!(send(&life), Step::Now(_)), "5 ms is not a stall");
     node.faults.slow_writes(&clock, 6);
-    assert!(matches!(send(&life), Step::Now(_)), "nobody knew");
-    assert!(matches!(send(&life), Step::Now(_)), "one is a suspicion");
+    assert!(matches!(send(&life), Step::Now(_)), "no stall was seen yet");
+    assert!(matches!(send(&life), Step::Now(_)), "one slow write is tolerated");
     node.faults.slow_writes(&clock, 0);
     for _ in 0..3 {
         let pooled = send(&life);
-        assert!(matches!(pooled, Step::Serial(_)), "by way of the pool");
+        assert!(matches!(pooled, Step::Serial(_)), "runs on the blocking pool");
         only(pooled.finish().await).unwrap();
     }
     clock.advance_ms(A_WHILE_MS);
@@ -231,47 +232,47 @@ async fn a_duplicate_is_answered_with_the_first_offset_once_that_is_durable() {
 async fn idle_producers_are_forgotten_after_the_time_that_was_set_last() {
     const EXPIRY_PASS_MS: i64 = 600_000;
     let (_node, clock, life) = started_in_frozen_time(&[]).await;
-    life.send("t", 0, Acks::All, &sequenced("a", 0)).await.expect("the first");
+    life.send("t", 0, Acks::All, &sequenced("a", 0)).await.expect("the first batch");
     clock.advance_ms(EXPIRY_PASS_MS);
     life.broker.run_due_jobs();
     assert!(
         life.send("t", 0, Acks::All, &sequenced("b", 7)).await.is_err(),
         "a day has not passed"
     );
-    // The next pass by the old time is minutes away.
+    // Under the old setting, the next expiry check is minutes away.
     life.set_for_all_brokers("producer.id.expiration.ms", "1000");
     clock.advance_ms(1_250);
-    // The pass runs here or in the background, whoever sees first that it is due.
+    // The check runs either here or on the housekeeping thread.
     let forgotten = async {
         while life.send("t", 0, Acks::All, &sequenced("b", 7)).await.is_err() {
             life.broker.run_due_jobs();
         }
     };
-    tokio::time::timeout(LONG, forgotten).await.expect("forgotten");
+    tokio::time::timeout(LONG, forgotten).await.expect("the producer expires");
     life.stop().await;
 }
 
-/// As soon as Kafka's own `ProducerIdExpirationTest` wants it: five seconds after the ten.
+/// Kafka's `ProducerIdExpirationTest` allows five seconds beyond an expiration of ten.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_producer_is_known_for_half_its_time_longer_at_most() {
     let (mut node, clock) = Node::in_frozen_time();
     node.settings.producer_id_expiration_ms = 10_000;
     let life = started(&node, 1, &[]).await;
-    // It goes silent between two passes.
+    // The producer's last write falls between two expiry checks.
     let sender = Sender { id: 7, epoch: 0, sequence: 0, transactional: false };
     let last = batch(&[(b"a", now() + 1_000)], Some(sender));
-    life.send("t", 0, Acks::All, &last).await.expect("the first");
+    life.send("t", 0, Acks::All, &last).await.expect("the first batch");
     for _ in 0..6 {
         clock.advance_ms(2_500);
         life.broker.run_due_jobs();
     }
-    // A pass that is due may have been taken by the broker's own task.
+    // The housekeeping thread may have taken the check that was due.
     let forgotten = async {
         while life.send("t", 0, Acks::All, &sequenced("b", 7)).await.is_err() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(LONG, forgotten).await.expect("forgotten");
+    tokio::time::timeout(LONG, forgotten).await.expect("the producer expires");
     life.stop().await;
 }
 
@@ -295,19 +296,19 @@ async fn a_failed_sync_is_final() {
     assert!(node.names(".kafka_cleanshutdown").is_empty(), "never marked as clean");
 }
 
-/// Something else finds out that the directory is of no use while the sync runs: who waits for the sync is told.
+/// Another operation fails the directory during a sync; the sync's waiters must get an error.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_fails_during_a_sync_holds_up_nobody_who_waits_for_it() {
     let node = Node::new();
     let life = node.start();
     life.create("t", 1, &[("internal.segment.bytes", "100")]);
-    // The next batch begins a segment, whose name must be synced.
+    // The next batch rolls a segment, which needs a directory sync.
     life.send_value("t", "first").await;
     let directory = Arc::clone(&life.broker.partitions.directories()[0]);
     node.faults.before_directory_sync("t-0", move || directory.fail("a write elsewhere failed"));
     let record = value("lost");
     let sent = life.send("t", 0, Acks::All, &record);
-    let sent = tokio::time::timeout(Duration::from_secs(20), sent).await.expect("an answer");
+    let sent = tokio::time::timeout(Duration::from_secs(20), sent).await.expect("a response");
     assert!(matches!(sent, Err(ProduceError::SyncFailed)), "{sent:?}");
     life.crash().await;
 }
@@ -315,7 +316,7 @@ async fn a_directory_that_fails_during_a_sync_holds_up_nobody_who_waits_for_it()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_that_fails_is_answered_as_such_and_the_next_one_is_served() {
     let (node, clock, life) = started_in_frozen_time(&[]).await;
-    // Its newest bytes leave memory once it rests.
+    // Wait until the log is idle and has released its tail cache.
     while life.broker.partitions.tail_bytes() > 0 {
         clock.advance_ms(10_000);
         life.broker.run_due_jobs();
@@ -370,7 +371,7 @@ async fn a_parked_fetch_is_answered_by_the_append_that_it_lacks() {
     assert!(is_pending(&parked));
     let parked = tokio::spawn(parked.finish());
     life.send("t", 0, Acks::All, &value("third")).await.unwrap();
-    assert!(!parked.is_finished(), "half of what it wants");
+    assert!(!parked.is_finished(), "half of min_bytes is available");
     life.send("t", 1, Acks::All, &value("third")).await.unwrap();
     let answers = parked.await.unwrap();
     let lens: Vec<usize> = answers.into_iter().map(|answer| answer.unwrap().records.len).collect();
@@ -401,14 +402,14 @@ async fn a_fetch_that_finds_too_little_in_files_sleeps() {
     let life = started(&node, 1, OS).await;
     life.stop().await;
     let life = node.start();
-    // Nothing is in memory after a start: the one record comes from its file.
+    // The tail cache is empty after startup, so the record is read from its file.
     let parked = life.fetch(life.fetch_of("t", 0, 0), Some(100));
     let parked = tokio::spawn(parked.finish());
     while life.broker.metrics.fetches_waiting.get() == 0 {
         tokio::task::yield_now().await;
     }
     let reads = life.broker.metrics.reads.of(highwater::observe::ReadFrom::Files).get();
-    assert_eq!(reads, 1, "one look, then a wait");
+    assert_eq!(reads, 1, "one read before waiting");
     life.send("t", 0, Acks::All, &value(&"x".repeat(100))).await.unwrap();
     let fetched = only(parked.await.unwrap()).unwrap();
     assert!(fetched.records.len > 200, "both records");
@@ -477,7 +478,7 @@ async fn many_producers_and_consumers_agree_on_one_order() {
     Arc::into_inner(life).expect("all tasks have ended").stop().await;
 }
 
-/// Reads by long polls until `count` records are there.
+/// Long-polls until `count` records have been read.
 async fn consume(life: &Life, partition: i32, count: usize) -> Vec<(i64, String)> {
     let mut read: Vec<(i64, String)> = Vec::new();
     while read.len() < count {
@@ -485,7 +486,7 @@ async fn consume(life: &Life, partition: i32, count: usize) -> Vec<(i64, String)
         let fetch = life.fetch(life.fetch_of("t", partition, from), Some(1));
         let fetched = only(fetch.finish().await).expect("readable");
         let bytes = crate::support::logs::bytes_of(&fetched.records);
-        assert!(!bytes.is_empty(), "answered because there is something");
+        assert!(!bytes.is_empty(), "a long poll returns records");
         read.extend(crate::support::broker::values_in(&bytes));
     }
     read
@@ -523,7 +524,7 @@ async fn deleted_records_stay_deleted_after_a_crash() {
     assert_eq!(only(delete(&life, 2).finish().await), Ok(Offset::new(2)));
     assert_eq!(life.read("t", 0, 1).await.unwrap_err(), FetchError::OutOfRange);
     assert!(only(delete(&life, 5).finish().await).is_err(), "beyond the end");
-    assert_eq!(only(delete(&life, 1).finish().await), Ok(Offset::new(2)), "never goes back");
+    assert_eq!(only(delete(&life, 1).finish().await), Ok(Offset::new(2)), "never decreases");
     life.crash().await;
     let life = node.start();
     let earliest = only(life.list("t", OffsetQuery::Earliest).finish().await).unwrap();
@@ -550,7 +551,7 @@ async fn checkpoints_that_are_damaged_count_as_lost() {
         assert_eq!(life.read("t", 0, 0).await.unwrap_err(), FetchError::OutOfRange);
         life.crash().await;
     }
-    // A clean stop writes all of them anew, also where nothing happened.
+    // A clean shutdown rewrites all checkpoints, even if nothing changed.
     node.start().stop().await;
 }
 
@@ -586,7 +587,7 @@ async fn a_topic_made_again_under_its_name_has_none_of_the_old_data() {
     assert_eq!(only(parked.finish().await).unwrap_err(), FetchError::UnknownPartition);
     assert!(matches!(life.find("t", 0), Lookup::Unknown));
     life.create("t", 1, &[]);
-    let Lookup::Open(old) = old else { panic!("it was open") };
+    let Lookup::Open(old) = old else { panic!("the log is not open") };
     let checked = value("too late");
     let late = highwater::broker::ProduceBatch::new(Lookup::Open(old), checked.into());
     let late = life.broker.produce(highwater::broker::Produce {
@@ -628,14 +629,14 @@ async fn the_directory_of_an_older_topic_of_the_name_is_not_served() {
     node.directories.are_spoilt();
     let life = started(&node, 1, &[]).await;
     life.stop().await;
-    // Of a topic that the metadata log has never heard of, or has lost.
+    // A topic id that is not in the metadata log.
     let named = "version: 0\ntopic_id: Z29sZGVuLWNsdXN0ZXItMQ";
     std::fs::write(node.path().join("t-0/partition.metadata"), named).unwrap();
     let life = node.start();
     let read = life.read("t", 0, 0).await;
-    assert_eq!(read.unwrap_err(), FetchError::Storage, "it has replaced a log of this topic");
+    assert_eq!(read.unwrap_err(), FetchError::Storage, "the topic's own log is missing");
     life.stop().await;
-    // Now nothing says that the current topic ever had a log.
+    // Without the manifest, nothing shows that the current topic ever had a log.
     std::fs::remove_file(node.path().join("highwater-partition-manifest")).unwrap();
     let life = node.start();
     assert_eq!(life.values("t", 0, 0).await, []);
@@ -673,7 +674,7 @@ async fn retention_reaches_logs_that_nobody_opened() {
     let earliest = only(life.list("t", OffsetQuery::Earliest).finish().await).unwrap();
     assert_eq!(earliest.offset, Offset::new(1), "the one record is gone");
     let open = life.broker.partitions.open_partitions();
-    assert_eq!(open.len(), 1, "what has nothing to delete stays closed");
+    assert_eq!(open.len(), 1, "logs with nothing to delete stay closed");
     drop(open);
     life.stop().await;
 }
@@ -697,7 +698,7 @@ async fn starting_opens_no_log() {
     life.stop().await;
 }
 
-/// Two who wait for each other; neither comes alone.
+/// Returns two closures that each block until the other one runs.
 fn rendezvous() -> [impl FnOnce() + Send + use<>; 2] {
     let ((to_first, first), (to_second, second)) =
         (std::sync::mpsc::channel(), std::sync::mpsc::channel());
@@ -710,7 +711,7 @@ fn rendezvous() -> [impl FnOnce() + Send + use<>; 2] {
     })
 }
 
-/// One record for each of three partitions of "t" in one request.
+/// Produces one record to each of three partitions of `t` in a single request.
 async fn produce_to_three(life: &Life) {
     let batches = (0..3).map(|partition| {
         let text = format!("of {partition}");
@@ -751,7 +752,7 @@ async fn open_logs_of_one_request_write_a_new_epoch_together() {
     produce_to_three(&life).await;
     for partition in 0..3 {
         let Lookup::Open(partition) = life.find("t", partition) else {
-            panic!("it was written to")
+            panic!("the log is not open")
         };
         partition.set_leader_epoch(LeaderEpoch::new(partition.leader_epoch().get() + 1));
     }
@@ -765,7 +766,7 @@ async fn open_logs_of_one_request_write_a_new_epoch_together() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_sleeps_whose_partition_somebody_else_has_opened_since_it_was_looked_up() {
     let node = Node::new();
-    // Never written to, and then on disk from an earlier life.
+    // First with a log that was never written, then with one on disk from the previous run.
     for end in [1, 3] {
         let life = node.start();
         if end == 1 {
@@ -777,13 +778,13 @@ async fn a_fetch_sleeps_whose_partition_somebody_else_has_opened_since_it_was_lo
         let step = life.fetch(asked, Some(1));
         let (tell, asleep) = std::sync::mpsc::channel();
         let fetch = tokio::spawn(async move {
-            // The second is polled once the first has let go of the thread.
+            // The second future is polled only after the first has yielded.
             tokio::join!(biased; step.finish(), async { tell.send(()) }).0
         });
         let slept = asleep.recv_timeout(LONG / 60).is_ok();
         life.send_value("t", "wakes it").await;
         assert!(only(fetch.await.unwrap()).unwrap().records.len > 0);
-        assert!(slept, "it has kept its thread busy");
+        assert!(slept, "the fetch did not yield its thread");
         life.stop().await;
     }
 }

@@ -16,7 +16,8 @@ async fn send(life: &Life, topic: &str, id: i64, sequence: i32) -> Result<Append
     life.send(topic, 0, Acks::Leader, &batch(&[(b"v", hour_ago)], Some(sender))).await
 }
 
-/// New producers from `first_id` on write once each until one is refused; its id.
+/// Writes once from each new producer id, starting at `first_id`, and returns the first id that is
+/// rejected.
 async fn flood(life: &Life, topic: &str, first_id: i64) -> i64 {
     for id in first_id..first_id + 10_000 {
         match send(life, topic, id, 0).await {
@@ -44,7 +45,7 @@ async fn idle_producers_of_any_partition_make_way_and_active_ones_never_do() {
     life.broker.run_due_jobs();
     assert!(send(&life, "other", refused, 0).await.is_err(), "all are recent");
     assert!(send(&life, "flooded", 0, 0).await.unwrap().duplicate);
-    assert!(!send(&life, "flooded", 1, 1).await.unwrap().duplicate, "known producers go on");
+    assert!(!send(&life, "flooded", 1, 1).await.unwrap().duplicate, "known producers continue");
 
     clock.advance_ms(31_000);
     life.broker.run_due_jobs();
@@ -55,7 +56,7 @@ async fn idle_producers_of_any_partition_make_way_and_active_ones_never_do() {
         send(&life, "flooded", refused - 1, 0).await.unwrap().duplicate,
         "only as many as needed"
     );
-    assert_eq!(life.broker.metrics.no_room.get(), 0, "the disk is not blamed");
+    assert_eq!(life.broker.metrics.no_room.get(), 0, "this is not counted as disk full");
     life.stop().await;
 }
 

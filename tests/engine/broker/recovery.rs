@@ -1,4 +1,5 @@
-//! Recovery after a kill goes on in the background: it says how far it is, and what is done is served meanwhile.
+//! Recovery after a crash runs in the background and reports its progress. Partitions are served as
+//! soon as they are recovered.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -44,8 +45,8 @@ async fn recovered_partitions_are_served_while_others_are_recovered() {
     node.faults.before_directory_sync("slow-0", wait);
     let life = node.start();
     let quick = life.values("quick", 0, 0).await;
-    assert_eq!(quick, [(0, "acknowledged too".to_owned())], "it waits for nobody");
-    assert!(left(&life)[0] >= 1, "the other one is told of: {:?}", left(&life));
+    assert_eq!(quick, [(0, "acknowledged too".to_owned())], "served while `slow` is blocked");
+    assert!(left(&life)[0] >= 1, "`slow` is still counted: {:?}", left(&life));
     let mut exposed = String::new();
     life.broker.metrics.expose(&mut exposed);
     for name in ["remaininglogstorecover", "remainingsegmentstorecover"] {
@@ -54,14 +55,15 @@ async fn recovered_partitions_are_served_while_others_are_recovered() {
     recovery.release();
     assert_eq!(life.values("slow", 0, 0).await, [(0, "acknowledged".to_owned())]);
     while left(&life) != [0; 3] {
-        // The thread that found the log open has not counted it yet.
+        // The recovery thread may not have counted the log yet.
         tokio::task::yield_now().await;
     }
     life.stop().await;
     node.check();
 }
 
-/// One after the other, the recoveries of a consumer's thousands of partitions would each wait for the disk alone.
+/// Recovered sequentially, the thousands of partitions in one fetch would each wait for their own
+/// sync.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_logs_of_one_fetch_are_recovered_side_by_side() {
     const PARTITIONS: i32 = 4;
@@ -87,7 +89,9 @@ async fn the_logs_of_one_fetch_are_recovered_side_by_side() {
     let fetch = life.fetch_many(Isolation::ReadUncommitted, partitions, None);
     let fetched = tokio::spawn(fetch.finish());
     for _ in 0..PARTITIONS {
-        timeout(Duration::from_secs(60), in_a_sync.recv()).await.expect("none waits for another");
+        timeout(Duration::from_secs(60), in_a_sync.recv())
+            .await
+            .expect("recoveries run concurrently");
     }
     drop(releases);
     assert!(fetched.await.unwrap().into_iter().all(|answer| answer.unwrap().records.len > 0));

@@ -38,7 +38,7 @@ async fn send(life: &Life, count: i64) {
     }
 }
 
-/// The lines about `t` in the checkpoints of a log directory.
+/// Returns the entries for `t` in the checkpoints of a log directory.
 fn entries(root: &Path) -> Vec<String> {
     let read = |name| std::fs::read_to_string(root.join(name)).unwrap_or_default();
     let text = CHECKPOINTS.map(read).concat();
@@ -156,7 +156,7 @@ async fn many_recreated_partitions_share_one_rewrite_of_the_checkpoints() {
     life.stop().await;
 }
 
-/// The first release had no manifest, and kept the entries until its next periodic checkpoint.
+/// The first release had no manifest and kept stale entries until its next periodic checkpoint.
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_that_the_first_release_left_behind_are_recognised() {
     for count in [0, 3] {

@@ -1,5 +1,5 @@
-//! The end of data in a running broker: segments by time, what retention takes and what it must leave alone, topics that are
-//! deleted across a restart.
+//! Data expiry in a running broker: time-based rolls, retention, and topic deletion across a
+//! restart.
 
 use std::fs::{File, FileTimes};
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,8 +23,8 @@ async fn offset(life: &Life, topic: &str, query: OffsetQuery) -> i64 {
     only(life.list(topic, query).finish().await).unwrap().offset.get()
 }
 
-/// Lets passes of retention come until the log begins at `start`. They run here or in the background, whoever sees first that
-/// one is due.
+/// Triggers retention checks until the log start offset is `start`. Each check runs either here or
+/// on the housekeeping thread.
 async fn passes_until(life: &Life, clock: &ManualClock, topic: &str, start: i64) {
     for _ in 0..PASSES_MAX {
         if offset(life, topic, OffsetQuery::Earliest).await == start {
@@ -36,7 +36,8 @@ async fn passes_until(life: &Life, clock: &ManualClock, topic: &str, start: i64)
     panic!("retention does not get to {start}");
 }
 
-/// Everything there is in `t`, from the start on; begins anew where a pass of retention comes in between.
+/// Reads all of `t` from the log start offset, and starts over if retention deletes a segment
+/// meanwhile.
 async fn read_whole(life: &Life) -> Vec<(i64, String)> {
     'again: loop {
         let mut from = offset(life, "t", OffsetQuery::Earliest).await;
@@ -63,7 +64,7 @@ fn keyed(key: &str, timestamp: i64) -> Vec<u8> {
     batch.build().unwrap()
 }
 
-/// Names in the directory of a partition that end with `suffix`.
+/// Lists the files of a partition whose names end with `suffix`.
 fn files(node: &Node, partition: i32, suffix: &str) -> Vec<String> {
     let entries = std::fs::read_dir(node.path().join(format!("t-{partition}"))).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -99,7 +100,7 @@ async fn jitter_lets_segments_of_one_age_end_apart_and_never_later_than_segment_
         send_at(&life, partition, begin + 5_000).await;
         rolled.push(files(&node, partition, ".log").len() > 1);
     }
-    // All the same by chance once in eight million runs.
+    // All partitions agree by chance about once in eight million runs.
     assert!(rolled.contains(&true) && rolled.contains(&false), "{rolled:?}");
     for partition in (0..PARTITIONS).filter(|partition| !rolled[*partition as usize]) {
         send_at(&life, partition, begin + 10_001).await;
@@ -120,11 +121,12 @@ async fn old_segments_go_after_retention_ms_and_their_files_after_the_delay() {
         send_at(&life, 0, begin + after).await;
     }
     assert_eq!(files(&node, 0, ".log").len(), 3);
-    // The first two are older than ten minutes, the third is not; retention looks every five minutes.
+    // The first two segments are older than ten minutes and the third is not. Retention runs every
+    // five minutes.
     clock.advance_ms(603_000);
     life.broker.run_due_jobs();
     while files(&node, 0, ".log").len() > 1 {
-        // Housekeeping took the job before, and is at it.
+        // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
     }
     assert_eq!(files(&node, 0, ".log"), ["00000000000000000002.log"]);
@@ -154,7 +156,7 @@ async fn a_deleted_topic_waits_as_a_delete_directory_and_a_restart_ends_the_wait
     let waiting = node.names("t-0");
     assert_eq!(waiting.len(), 1);
     assert!(waiting[0].starts_with("t-0.") && waiting[0].ends_with("-delete"), "{waiting:?}");
-    // A topic of the same name begins anew beside it.
+    // A new topic of the same name starts empty while the old directory still exists.
     life.create("t", 1, &[]);
     send_at(&life, 0, clock.wall().get()).await;
     assert_eq!(life.values("t", 0, 0).await.len(), 1);
@@ -165,14 +167,14 @@ async fn a_deleted_topic_waits_as_a_delete_directory_and_a_restart_ends_the_wait
     let life = node.start();
     life.broker.run_due_jobs();
     while !node.names("t-0.").is_empty() {
-        // Housekeeping took the job before, and is at it.
+        // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
     }
     assert_eq!(life.values("t", 0, 0).await.len(), 1, "the new one is untouched");
     life.stop().await;
 }
 
-/// The end of the log is where everything has expired, also what nobody has written behind: the segment in use is rolled.
+/// The active segment expires too: it is rolled and then deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_whose_records_have_all_expired_begins_where_it_ends() {
     let (node, clock) = Node::in_frozen_time();
@@ -204,14 +206,14 @@ async fn a_changed_retention_acts_without_a_restart() {
     life.send_value("kept", "old").await;
     clock.advance_ms(1_000 * PASS_MS);
     life.broker.run_due_jobs();
-    assert_eq!(life.values("t", 0, 0).await.len(), 1, "without a limit nothing goes");
+    assert_eq!(life.values("t", 0, 0).await.len(), 1, "unlimited retention deletes nothing");
     life.configure("t", &[("retention.ms", "5000")]);
     passes_until(&life, &clock, "t", 1).await;
     assert_eq!(life.values("kept", 0, 0).await.len(), 1);
     life.stop().await;
 }
 
-/// A log that is compacted loses old segments only if its policy names `delete` as well.
+/// Retention applies to a compacted log only if its policy also includes `delete`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_log_loses_old_segments_where_its_policy_says_so_too() {
     let (node, clock) = Node::in_frozen_time();
@@ -235,7 +237,7 @@ async fn a_compacted_log_loses_old_segments_where_its_policy_says_so_too() {
     node.check();
 }
 
-/// Records without timestamps are as old as the file that they are in.
+/// A segment without timestamps expires by its file's modification time.
 #[tokio::test(flavor = "multi_thread")]
 async fn segments_without_timestamps_go_by_the_age_of_their_files() {
     let (node, clock) = Node::in_frozen_time();
@@ -252,7 +254,7 @@ async fn segments_without_timestamps_go_by_the_age_of_their_files() {
         file.set_times(FileTimes::new().set_modified(modified)).unwrap();
     }
     passes_until(&life, &clock, "t", 2).await;
-    assert_eq!(life.values("t", 0, 2).await.len(), 2, "a young one keeps what lies behind it");
+    assert_eq!(life.values("t", 0, 2).await.len(), 2, "retention stops at a recent segment");
     life.stop().await;
     node.check();
 }
@@ -269,7 +271,8 @@ async fn records_of_internal_topics_cannot_be_deleted() {
     life.stop().await;
 }
 
-/// Offsets stay with their records, ends only rise, whatever retention takes away, and over restarts.
+/// Records keep their offsets, and the log start and end offsets never decrease, across retention
+/// and restarts.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_moves_no_offset() {
     let (node, clock) = Node::in_frozen_time();
@@ -297,7 +300,7 @@ async fn retention_moves_no_offset() {
             life = node.start();
         }
     }
-    assert!(start > 0, "retention had something to do");
+    assert!(start > 0, "retention deleted something");
     life.stop().await;
 }
 

@@ -1,4 +1,5 @@
-//! A stop is the last thing that happens to a directory: the next owner, Kafka perhaps, may begin as soon as the lock is free.
+//! Nothing may change a log directory after shutdown releases its lock, because the next owner,
+//! possibly Kafka, can start immediately.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +9,12 @@ use highwater::broker::{Lookup, OpenPartitionError};
 use crate::support::broker::{Life, Node, PASS_MS};
 use crate::support::gate::Gate;
 
-/// A stop that waits for nothing is over by then. Where it is slower a test proves less, but does not fail.
+/// A shutdown that does not wait completes within this time. On a slower machine the tests prove
+/// less but do not fail.
 const QUICK_STOP: Duration = Duration::from_millis(500);
 
-/// Asserts that a shutdown does not complete while background work is blocked at `gate`, and that it
-/// is clean once the work continues.
+/// Asserts that a shutdown does not complete while background work is blocked at `gate`, and that
+/// it is clean once the work continues.
 async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: Life) {
     gate.reached().await;
     let mut stop = tokio::spawn(life.stop());
@@ -51,7 +53,7 @@ async fn it_waits_for_a_log_that_is_being_recovered_and_closes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_waits_for_a_deletion() {
-    // No checkpoint comes, which would sync the directory too.
+    // Stop the clock so that no checkpoint syncs the directory too.
     let (node, _clock) = Node::in_frozen_time();
     let life = node.start();
     life.create("t", 1, &[]);
@@ -70,7 +72,7 @@ async fn what_comes_too_late_changes_nothing() {
     life.create("gone", 1, &[]);
     life.send_value("gone", "goes").await;
     life.delete("gone");
-    let Lookup::Closed(closed) = life.find("t", 0) else { panic!("nobody has used it") };
+    let Lookup::Closed(closed) = life.find("t", 0) else { panic!("the unused log is open") };
     let broker = Arc::clone(&life.broker);
     life.stop().await;
 

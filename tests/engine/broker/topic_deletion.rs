@@ -1,5 +1,5 @@
-//! A topic that is deleted under whoever is at work on it: its directory has another name by then, which is no fault of the
-//! disk.
+//! Deleting a topic renames its directory under concurrent operations. Their errors must not be
+//! mistaken for disk failures.
 
 use highwater::broker::{Acks, FetchError, OffsetQuery};
 use highwater::metadata::TopicRef;
@@ -13,9 +13,9 @@ async fn send(life: &Life, topic: &str) {
     life.send(topic, 0, Acks::All, &value).await.expect("acknowledged");
 }
 
-/// The directory is not blamed, and other topics go on.
+/// Asserts that the log directory is online and that other topics work, then stops the broker.
 async fn goes_on(life: Life) {
-    assert!(!life.is_offline(), "the directory was blamed");
+    assert!(!life.is_offline(), "the log directory went offline");
     life.create("other", 1, &[]);
     send(&life, "other").await;
     life.stop().await;
@@ -27,15 +27,15 @@ async fn while_its_directory_is_synced() {
     let life = node.start();
     life.create("t", 1, &[("internal.segment.bytes", "100")]);
     send(&life, "t").await;
-    // The next batch begins a segment, whose names must be synced.
+    // The next batch rolls a segment, which needs a directory sync.
     node.faults.before_directory_sync("t-0", life.deletion("t"));
     let value = batch(&[(b"value", now())], None);
-    // It is gone before it is on disk: what the producer hears is not what this is about.
+    // The topic is deleted before the batch is durable; the produce result does not matter here.
     _ = life.send("t", 0, Acks::All, &value).await;
     goes_on(life).await;
 }
 
-/// The first record lies in a file alone.
+/// Restarts the broker so that the first record is in a file but not in the tail cache.
 async fn with_records_in_files() -> (Node, Life) {
     let node = Node::new();
     let life = node.start();
@@ -43,7 +43,7 @@ async fn with_records_in_files() -> (Node, Life) {
     send(&life, "t").await;
     life.stop().await;
     let life = node.start();
-    // Opens the log, so that what is read next is what the test reads.
+    // Open the log now, so that the next file read is the test's.
     send(&life, "t").await;
     (node, life)
 }
@@ -65,7 +65,8 @@ async fn while_a_time_is_looked_up_in_it() {
     goes_on(life).await;
 }
 
-/// The deletion is in the metadata log, and the process dies before the directory is renamed. Kafka keeps it for ever, as a stray.
+/// The process dies after the deletion reaches the metadata log but before the directory is
+/// renamed. Kafka keeps such a directory forever, as a stray.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_that_a_crash_has_cut_short_is_finished_by_the_next_start() {
     for is_made_again in [false, true] {

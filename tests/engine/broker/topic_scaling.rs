@@ -1,5 +1,5 @@
-//! A change of one topic costs the same however many others there are. The measure is the bytes
-//! that it allocates, which any copy of a map or list of all topics shows up in.
+//! The cost of changing one topic does not depend on the number of topics. It is measured in
+//! allocated bytes, which reveals any copy of a map or list of all topics.
 
 use highwater::app::{self, StartArgs};
 use highwater::broker::Broker;
@@ -28,10 +28,10 @@ fn create(
     broker.create_topics(request).into_iter().map(|outcome| outcome.result).collect()
 }
 
-/// Creates, grows, reconfigures and deletes one topic; returns the bytes that took.
+/// Creates, expands, reconfigures and deletes one topic, and returns the bytes allocated.
 fn life_cycle(broker: &Broker) -> usize {
     let (name, mode) = ("tenant.new".to_owned(), Mode::Apply);
-    // A slow reader, such as a Metadata request for all topics.
+    // Hold the image like a slow reader, such as a Metadata request for all topics.
     let _held = broker.metadata.image();
     let before = allocated_bytes();
     create(broker, [name.clone()]).unwrap();
@@ -64,7 +64,7 @@ async fn changing_a_topic_beside_3000_others_costs_what_it_does_beside_300() {
         // The first changes after a bulk creation copy the maps once.
         (0..5).map(|_| life_cycle(broker)).min().unwrap()
     });
-    assert!(many < few + few / 10, "{few} bytes beside 300 topics, {many} beside 3000");
+    assert!(many < few + few / 10, "{few} bytes with 300 topics, {many} with 3000");
     create(broker, ["tenant_new".to_owned()]).expect("a deleted name collides with nothing");
     running.stop().await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! The cleaner and transactions, in a broker with real markers: a topic that transactions write to, and the log of their coordinator.
+//! Log cleaning with real transaction markers, on a transactional topic and on
+//! `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use crate::support::transactions::{Producer, describe};
 
 const KEYS: usize = 5;
 
-/// Segments of a few batches, cleaned whenever there is something.
+/// Small segments that are cleaned as soon as any are dirty.
 const SMALL: [(&str, &str); 3] = [
     ("internal.segment.bytes", "1000"),
     ("min.cleanable.dirty.ratio", "0.01"),
@@ -43,7 +44,7 @@ async fn after_crash(node: &Node, life: Life) -> Life {
     node.start()
 }
 
-/// A transaction that writes two records; the values are numbers, the keys take turns.
+/// Runs a transaction of two records with consecutive values and rotating keys.
 async fn transact(life: &Life, producer: &mut Producer, number: usize, outcome: Outcome) {
     if producer.version == V1 {
         producer.add(life, &[("t", 0)]).await;
@@ -54,26 +55,26 @@ async fn transact(life: &Life, producer: &mut Producer, number: usize, outcome: 
     producer.end(life, outcome).await;
 }
 
-/// Waits until what these have ended has its markers: whoever begins anew waits for the end of what was before.
+/// Waits for the markers of the producers' last transactions by re-initializing each producer.
 async fn settled(life: &Life, producers: &mut [Producer]) {
     for producer in producers {
         *producer = Producer::begin(life, producer.id.as_str(), producer.version).await;
     }
 }
 
-/// A log as its batches lie in it.
+/// A summary of a log's contents.
 #[derive(Debug, Default)]
 struct Seen {
-    /// Of each key the newest value that a read_committed consumer is given.
+    /// The latest value of each key that a `read_committed` consumer receives.
     newest: BTreeMap<String, usize>,
-    /// Every value that it is given.
+    /// All values that it receives.
     committed: BTreeSet<usize>,
-    /// Data records, given to it or not.
+    /// The number of data records, including aborted ones.
     records: usize,
     markers: usize,
 }
 
-/// Reads all that a read_committed consumer may read of a partition and filters it as Kafka's clients do.
+/// Reads a partition with `read_committed` and filters aborted records as Kafka's clients do.
 async fn read(life: &Life, topic: &str) -> Seen {
     let (mut seen, mut from) = (Seen::default(), 0);
     loop {
@@ -89,7 +90,7 @@ async fn read(life: &Life, topic: &str) -> Seen {
 }
 
 impl Seen {
-    /// Adds what one fetch has brought; where the next one begins.
+    /// Adds the batches of one fetch and returns the next fetch offset.
     fn add(&mut self, bytes: &[u8], mut aborted: Vec<AbortedTransaction>) -> i64 {
         let (mut next, mut skipped) = (0, BTreeSet::new());
         for (_, stored) in scan::scan(bytes) {
@@ -121,7 +122,7 @@ impl Seen {
     }
 }
 
-/// Waits until the cleaner has left few records of a topic.
+/// Waits until cleaning has left at most `most` records in the topic.
 async fn cleaned(node: &Node, life: &Life, topic: &str, most: usize) -> Seen {
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
     loop {
@@ -153,7 +154,7 @@ async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes(
         }
     }
     settled(&life, &mut producers).await;
-    // Nothing at or behind an open transaction is cleaned.
+    // Nothing from the first offset of an open transaction onwards is cleaned.
     let mut open = Producer::begin(&life, "open", V2).await;
     open.send_keyed(&life, "k0", "1000").await;
     for number in (300..400).step_by(2) {
@@ -162,9 +163,9 @@ async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes(
     let seen = cleaned(&node, &life, "t", 30).await;
     assert_eq!(seen.newest, newest);
     assert_eq!(seen.committed.intersection(&aborted).count(), 0);
-    assert!(seen.markers > 0, "they stay until their horizon");
+    assert!(seen.markers > 0, "markers stay until their delete horizon");
     let life = after_stop(&node, life).await;
-    assert_eq!(read(&life, "t").await.newest, newest, "after a clean stop");
+    assert_eq!(read(&life, "t").await.newest, newest, "after a clean shutdown");
     let life = after_crash(&node, life).await;
     assert_eq!(read(&life, "t").await.newest, newest, "after a crash");
 
@@ -174,7 +175,7 @@ async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes(
     settled(&life, &mut producers).await;
     newest.extend((395..402).map(|number| (format!("k{}", number % KEYS), number)));
     let seen = cleaned(&node, &life, "t", 30).await;
-    assert_eq!(seen.newest, newest, "the open one was written before these");
+    assert_eq!(seen.newest, newest, "later records supersede the open transaction's");
     assert_eq!(seen.committed.intersection(&aborted).count(), 0);
     life.stop().await;
 }
@@ -237,7 +238,7 @@ async fn the_cleaner_changes_nothing_of_what_the_coordinator_of_transactions_kno
     for producer in &mut producers {
         let next = Producer::begin(&life, producer.id.as_str(), producer.version).await;
         assert_eq!(next.me.id, producer.me.id);
-        assert!(next.me.epoch > producer.me.epoch, "the one before is fenced");
+        assert!(next.me.epoch > producer.me.epoch, "the old epoch is fenced");
         *producer = next;
     }
     life = after_stop(&node, life).await;

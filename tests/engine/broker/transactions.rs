@@ -1,4 +1,4 @@
-//! Transactions from the first write to the last marker, on a broker without front ends.
+//! Transactions from the first write to the last marker, without the network layer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +19,8 @@ use crate::support::transactions::{Producer, partition};
 
 const OS: (&str, &str) = ("highwater.durability", "os");
 
-/// A broker with the topic `t` of one partition, and a producer that may write there in a transaction.
+/// Starts a broker with the single-partition topic `t` and a transactional producer that can write
+/// to it.
 async fn begun(version: TransactionVersion) -> (Node, Life, Producer) {
     let node = Node::new();
     let life = node.start();
@@ -28,7 +29,7 @@ async fn begun(version: TransactionVersion) -> (Node, Life, Producer) {
     (node, life, producer)
 }
 
-/// In version 1 it has to say first where it will write.
+/// Initializes a producer and, in version 1, adds `t-0` to its transaction.
 async fn joined(life: &Life, version: TransactionVersion) -> Producer {
     let producer = Producer::begin(life, "x", version).await;
     if version == V1 {
@@ -37,7 +38,7 @@ async fn joined(life: &Life, version: TransactionVersion) -> Producer {
     producer
 }
 
-/// Waits until read_committed consumers see something at or above `from`.
+/// Waits until a `read_committed` fetch at `from` returns data.
 async fn committed(life: &Life, topic: &str, from: i64) -> Fetched {
     let asked = life.fetch_of(topic, 0, from);
     only(life.fetch_as(Isolation::ReadCommitted, asked, Some(1)).finish().await).unwrap()
@@ -139,7 +140,7 @@ async fn the_records_of_a_transaction_are_not_shown_before_its_marker_is_durable
         tokio::task::yield_now().await;
     };
     assert_eq!(ends.high_watermark, Offset::new(1));
-    assert_eq!(ends.view.first_open, None, "it has ended");
+    assert_eq!(ends.view.first_open, None, "the transaction has ended");
     assert_eq!(ends.last_stable_offset, Offset::ZERO);
     node.faults.release_syncs();
     assert!(written.await.unwrap()[0][0].is_ok());
@@ -169,7 +170,7 @@ async fn what_was_prepared_ends_in_the_next_life() {
     let (node, life, mut producer) = begun(V2).await;
     producer.send(&life).await.unwrap();
     producer.end(&life, Outcome::Abort).await;
-    // The markers may or may not be there.
+    // The markers may or may not have been written.
     life.crash().await;
     let life = node.start();
     committed(&life, "t", 1).await;
@@ -188,7 +189,7 @@ async fn an_open_transaction_holds_consumers_back_in_the_next_life_too() {
     life.crash().await;
     let life = node.start();
     assert_eq!(stable_end(&life, "t").await, 0);
-    producer.send(&life).await.expect("it goes on");
+    producer.send(&life).await.expect("the transaction continues");
     producer.end(&life, Outcome::Commit).await;
     committed(&life, "t", 1).await;
     assert_eq!(stable_end(&life, "t").await, 4);
@@ -202,7 +203,7 @@ async fn a_transaction_that_nobody_knows_of_is_found_and_ended_by_an_admin() {
     life.create("t", 1, &[]);
     life.set_for_all_brokers("transaction.partition.verification.enable", "false");
     let mut producer = Producer::begin(&life, "x", V1).await;
-    producer.send(&life).await.expect("nobody verifies");
+    producer.send(&life).await.expect("verification is disabled");
     let known = |index| life.broker.describe_producers(life.find("t", index));
     let open = known(0).unwrap()[0];
     assert_eq!((open.id, open.transaction_start), (producer.me.id, Some(Offset::ZERO)));
@@ -226,7 +227,7 @@ async fn a_transaction_that_nobody_knows_of_is_found_and_ended_by_an_admin() {
     life.stop().await;
 }
 
-/// The longest transaction may take 15 minutes; Kafka gives it five more.
+/// The maximum transaction timeout is 15 minutes, and Kafka adds a grace period of five.
 #[tokio::test]
 async fn a_transaction_that_should_have_ended_long_ago_is_counted_until_it_ends() {
     const MINUTE_MS: i64 = 60_000;
@@ -236,7 +237,7 @@ async fn a_transaction_that_should_have_ended_long_ago_is_counted_until_it_ends(
         let life = node.start();
         life.create("t", 2, &[]);
         let mut producer = joined(&life, V1).await;
-        // Its time is that of this machine, and so of that age to the broker.
+        // The record has the real time, so on the broker's clock it is `age_minutes` old.
         producer.send(&life).await.unwrap();
         life.send_value("t", "held back").await;
         assert_eq!(life.broker.partitions_with_late_transactions(), late);
@@ -247,7 +248,8 @@ async fn a_transaction_that_should_have_ended_long_ago_is_counted_until_it_ends(
     }
 }
 
-/// As with Kafka, whoever writes a marker hears of the disk and may come again; readers are shown nothing that is not durable.
+/// As in Kafka, the marker's writer gets a storage error and can retry. Readers see nothing that is
+/// not durable.
 #[tokio::test]
 async fn a_marker_that_the_disk_does_not_take_is_refused_and_ends_nothing() {
     let (node, life, mut producer) = begun(V1).await;
@@ -265,7 +267,7 @@ async fn a_marker_that_the_disk_does_not_take_is_refused_and_ends_nothing() {
     };
     let listed = life.list_as(Isolation::ReadCommitted, "t", OffsetQuery::Latest).finish().await;
     assert!(matches!(only(listed), Err(FetchError::Storage)));
-    let Lookup::Open(log) = life.find("t", 0) else { panic!("it is open") };
+    let Lookup::Open(log) = life.find("t", 0) else { panic!("the log is not open") };
     assert_eq!(log.ends().last_stable_offset, Offset::ZERO);
     drop(log);
     life.crash().await;

@@ -1,4 +1,4 @@
-//! What the broker's log says, kept in memory.
+//! Captures the broker's WARN and ERROR log lines in memory.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::MakeWriter;
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 static SUBSCRIBER: Once = Once::new();
 
-/// Keeps lines from now on, of this whole process.
+/// Starts capturing the log of the whole process.
 pub fn keep() {
     SUBSCRIBER.call_once(|| {
         let level = tracing::Level::WARN;
@@ -18,12 +18,13 @@ pub fn keep() {
     });
 }
 
-/// Forgets what was said so far.
+/// Discards the lines captured so far.
 pub fn forget() {
     LINES.lock().unwrap().clear();
 }
 
-/// What was said of this directory or of a partition, which other tests of the process have other names for.
+/// Returns the lines that mention `root` or this workload's partitions; other tests in the process
+/// use different names.
 pub fn about(root: &Path) -> String {
     let root = root.to_str().unwrap();
     let is_about = |line: &&String| {
@@ -35,7 +36,7 @@ pub fn about(root: &Path) -> String {
     LINES.lock().unwrap().iter().filter(is_about).map(String::as_str).collect()
 }
 
-/// Each line is one write.
+/// Receives one log line per write.
 struct Keeper;
 
 impl Write for Keeper {

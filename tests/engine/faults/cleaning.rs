@@ -1,5 +1,6 @@
-//! The power goes between any two changes of the disk while a log is written to and cleaned; then somebody makes it a log that is not
-//! compacted any more, and the process is killed. The gaps that the cleaner has made are no lost data, whatever the policy is by then.
+//! Cuts the power between any two disk changes while a log is written and cleaned, then switches
+//! the topic to the `delete` policy and kills the process. Offset gaps left by the cleaner must
+//! never be mistaken for data loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +19,9 @@ use crate::support::tier;
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
 const KEYS: usize = 3;
-/// Two for each segment.
+/// Two records fill a segment.
 const RECORDS: usize = 14;
-/// Of each key one, and what the active segment holds.
+/// One record per key, plus the active segment.
 const LEFT_MAX: usize = KEYS + 2;
 
 const COMPACT: [(&str, &str); 4] = [
@@ -35,7 +36,7 @@ fn settings() -> BrokerSettings {
     highwater::config::load(Sources { flags, ..Sources::default() }).expect("valid").settings
 }
 
-/// The record that goes to the offset `number`.
+/// Builds the record for the offset `number`.
 fn record(number: usize) -> Vec<u8> {
     let mut batch = BatchBuilder::new(BatchTemplate::default());
     let key = format!("k{}", number % KEYS);
@@ -43,7 +44,8 @@ fn record(number: usize) -> Vec<u8> {
     batch.build().unwrap()
 }
 
-/// Writes and lets the cleaner do its work; the newest acknowledged record of each key while there was power.
+/// Writes the records and waits for the cleaner. Returns the latest offset of each key that was
+/// acknowledged before the power cut.
 async fn live(node: &Node, disk: &SimulatedDisk) -> BTreeMap<usize, i64> {
     let life = node.start();
     life.create("t", 1, &COMPACT);
@@ -63,7 +65,8 @@ async fn live(node: &Node, disk: &SimulatedDisk) -> BTreeMap<usize, i64> {
     told
 }
 
-/// Everything that is there, each value at its offset and of each key at least what clients were told.
+/// Reads all records. Asserts that each value is at its offset and that no key is older than
+/// acknowledged.
 async fn look(life: &Life, told: &BTreeMap<usize, i64>, when: &str) -> Vec<(i64, String)> {
     let values = life.values("t", 0, 0).await;
     let mut newest = BTreeMap::new();
@@ -72,12 +75,15 @@ async fn look(life: &Life, told: &BTreeMap<usize, i64>, when: &str) -> Vec<(i64,
         newest.insert(*offset as usize % KEYS, *offset);
     }
     for (key, offset) in told {
-        assert!(newest.get(key) >= Some(offset), "{when}: k{key}: {newest:?}, told {told:?}");
+        assert!(
+            newest.get(key) >= Some(offset),
+            "{when}: k{key}: {newest:?}, acknowledged {told:?}"
+        );
     }
     values
 }
 
-/// The topic is there as far as clients were told of it.
+/// Whether the topic exists, which it must if a record was acknowledged.
 fn is_there(life: &Life, told: &BTreeMap<usize, i64>) -> bool {
     let image = life.broker.metadata.image();
     assert!(told.is_empty() || image.topic("t").is_some(), "the topic is gone");
@@ -95,7 +101,7 @@ async fn check(node: &Node, told: &BTreeMap<usize, i64>, when: &str) {
     let when = format!("{when}, the policy changed and killed");
     let life = node.start();
     let left = look(&life, told, &when).await;
-    // The cleaner may have gone on before the policy changed.
+    // The cleaner may have removed more records before the policy changed.
     assert!(left.iter().all(|value| values.contains(value)), "{when}: {left:?}, was {values:?}");
     life.stop().await;
     node.check();
@@ -111,11 +117,11 @@ async fn at_any_step_of_a_cleaning_a_power_cut_takes_nothing_and_gaps_are_no_los
         let told = live(&node, &disk).await;
         if disk.has_power() {
             println!("{at} changes");
-            assert!(at > 60, "a cleaning changes next to nothing: {at}");
+            assert!(at > 60, "too few disk changes for a cleaning: {at}");
             return;
         }
         let when = format!("power cut at change {at}");
-        let left = disk.when_power_went(at as u64).expect("it went");
+        let left = disk.when_power_went(at as u64).expect("the power was cut");
         node.faults = Arc::new(Faults::of(Arc::new(left)));
         check(&node, &told, &when).await;
         panics.assert_quiet(&when);

@@ -1,6 +1,6 @@
-//! The wall clock is set forward or back by hours under a running broker. What waits runs on the monotonic clock; what is said in
-//! dates (retention, horizons, timestamps) follows the wall clock, as in Kafka. Times of groups and of transactions step by step are
-//! in the coordinators' own tests.
+//! Steps the wall clock forward or back by hours under a running broker. Timeouts use the monotonic
+//! clock; retention, delete horizons and timestamps follow the wall clock, as in Kafka. The
+//! coordinators' unit tests cover group and transaction timeouts in detail.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ const HOUR_MS: i64 = 3_600_000;
 const EXPIRY_PASS_MS: i64 = 600_000;
 const STEPS: [i64; 2] = [6 * HOUR_MS, -6 * HOUR_MS];
 
-/// Topic `t` and a record in it.
+/// Starts a broker with one record in topic `t`.
 async fn started(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, Life) {
     let (node, clock) = Node::in_frozen_time();
     let life = node.start();
@@ -30,7 +30,7 @@ async fn offset(life: &Life, query: OffsetQuery) -> i64 {
     only(life.list("t", query).finish().await).unwrap().offset.get()
 }
 
-/// A pass of retention; the second record is there for the syncs that it may wait for.
+/// Runs a retention check. The probe record waits out any sync that retention depends on.
 async fn pass(life: &Life, clock: &ManualClock) {
     clock.advance_ms(PASS_MS);
     life.broker.run_due_jobs();
@@ -54,7 +54,7 @@ async fn retention_takes_what_is_too_old_by_the_new_time_and_nothing_more() {
         }
         pass(&life, &clock).await;
         assert_eq!(offset(&life, OffsetQuery::Earliest).await, earliest, "{step}");
-        // What is written now is not too old, and back in time it stays.
+        // A record written now must survive the step back to the original time.
         life.send_value("t", "second").await;
         clock.step_wall_ms(-step);
         pass(&life, &clock).await;
@@ -79,11 +79,12 @@ async fn a_segment_ends_by_the_times_of_its_records_whatever_the_clock_says() {
         let sent = life.send("t", 0, Acks::All, &same_time).await;
         if step > 0 {
             sent.unwrap();
-            assert_eq!(segments(), 1, "the records are of one time");
+            assert_eq!(segments(), 1, "both records have the same timestamp");
             life.send_value("t", "six hours later").await;
             assert_eq!(segments(), 2);
         } else {
-            // A producer whose clock is right seems to be six hours ahead (message.timestamp.after.max.ms is one).
+            // A producer with a correct clock now appears six hours ahead, and
+            // `message.timestamp.after.max.ms` allows one.
             assert!(matches!(sent, Err(ProduceError::Rejected(_))), "{sent:?}");
             life.send_value("t", "six hours earlier").await;
             assert_eq!(segments(), 1);
@@ -100,7 +101,8 @@ async fn append_times_follow_the_clock_and_look_ups_by_time_go_on() {
         clock.step_wall_ms(step);
         let appended = life.send("t", 0, Acks::All, &batch(&[(b"v", 0)], None)).await.unwrap();
         assert_eq!(appended.log_append_time, clock.wall());
-        // The first record at or after a time, in the order of offsets, as in Kafka.
+        // As in Kafka, a lookup returns the lowest offset whose timestamp is at or after the
+        // target.
         assert_eq!(offset(&life, OffsetQuery::At(begin)).await, 0, "{step}");
         let later = clock.wall().max(begin);
         let found = offset(&life, OffsetQuery::At(later)).await;
@@ -122,7 +124,7 @@ async fn an_idle_producer_is_known_as_long_as_the_wall_clock_says() {
             assert!(gap.is_err(), "{step}: {gap:?}");
             life.send("t", 0, Acks::All, &sequenced(&clock, 1)).await.unwrap();
         } else {
-            // The pass runs here or in the background, whoever sees first that it is due.
+            // The expiry check runs either here or on the housekeeping thread.
             while life.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.is_err() {
                 life.broker.run_due_jobs();
             }
@@ -161,7 +163,7 @@ async fn files_that_wait_for_their_removal_go_once_the_delay_is_over_by_the_new_
             pass(&life, &clock).await;
         }
         clock.step_wall_ms(step);
-        // Set back, they stay as much longer; nobody misses the room for long.
+        // After a step back, the removal is delayed by the size of the step.
         while deleted(&node) > 0 {
             clock.advance_ms(HOUR_MS);
             life.broker.run_due_jobs();

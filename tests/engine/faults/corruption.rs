@@ -1,7 +1,9 @@
-//! Each file of a data directory damaged in each way, after a clean stop and after a kill, and then a whole broker on it.
+//! Damages each file of a data directory in each way, after a clean shutdown and after a kill, and
+//! starts a broker on it.
 //!
-//! It never panics and never hangs; it names the file unless nothing is lost; whatever does not live in that file is served whole,
-//! and goes on. Only the metadata may keep it from starting.
+//! The broker must not panic or hang, and must name the file if anything is lost. Data in other
+//! files must remain readable and writable. Only damage to the metadata log or to files in the root
+//! of the log directory may prevent startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,12 +32,11 @@ use crate::support::simulated_disk::SimulatedDisk;
 use crate::support::tier;
 use crate::support::transactions::Producer;
 
-/// What a test waits for at most; nothing takes a hundredth of it.
+/// A hang guard, far longer than any step takes.
 const HANGS: Duration = Duration::from_secs(60);
 const SEGMENTS: (&str, &str) = ("internal.segment.bytes", "400");
 const CLEAN_STOP: &str = ".kafka_cleanshutdown";
 
-/// What happens to a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Damage {
     Missing,
@@ -65,7 +66,7 @@ const DAMAGES: [Damage; 10] = [
 
 impl Damage {
     fn inflict(self, disk: &SimulatedDisk, path: &Path) {
-        let mut bytes = disk.read(path).unwrap().expect("it was listed");
+        let mut bytes = disk.read(path).unwrap().expect("the file exists");
         let garbage = || (0..97u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8);
         match self {
             Self::Missing => return disk.remove_file(path).unwrap(),
@@ -90,15 +91,16 @@ impl Damage {
     }
 }
 
-/// Where a file lies.
+/// Which directory a file is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
-    /// In the log directory itself.
+    /// The log directory itself.
     Root,
     Metadata,
-    /// The partition whose files are damaged.
+    /// The partition `t-0`, which has transactions.
     Partition,
-    /// One that nothing happens to; it is damaged in its turn as well.
+    /// The partition `other-0`, which shows that damage does not spread. Its files are damaged in
+    /// turn too.
     Other,
     Offsets,
     Transactions,
@@ -114,22 +116,22 @@ impl Place {
             Some("other-0") => Self::Other,
             Some(name) if name.starts_with("__consumer_offsets-") => Self::Offsets,
             Some(name) if name.starts_with("__transaction_state-") => Self::Transactions,
-            Some(name) => panic!("what is {name}?"),
+            Some(name) => panic!("unexpected directory {name}"),
         }
     }
 }
 
-/// What the broker serves.
+/// Everything that clients can read from the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Served {
     topics: BTreeMap<&'static str, Result<Consumed, FetchError>>,
     committed: Option<i64>,
 }
 
-/// What a read_committed consumer is given of a partition.
+/// The result of reading a partition with `read_committed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Consumed {
-    /// Values by offset, of batches whose checksum is right.
+    /// Values by offset, from batches with a valid CRC.
     records: BTreeMap<i64, String>,
     /// First offsets of aborted transactions.
     aborted: BTreeSet<i64>,
@@ -144,7 +146,7 @@ impl Served {
         Self { topics, committed: committed(life).await }
     }
 
-    /// In a few words.
+    /// Summarizes how this differs from the undamaged state.
     fn difference(&self, whole: &Self) -> String {
         let mut words = Vec::new();
         for (topic, found) in &self.topics {
@@ -164,7 +166,7 @@ impl Served {
     }
 }
 
-/// Records from the first to the last that can be read.
+/// Reads a partition from its log start offset until no more batches are returned.
 async fn consume(life: &Life, topic: &str) -> Result<Consumed, FetchError> {
     let mut consumed = Consumed::default();
     let mut from = 0;
@@ -217,7 +219,7 @@ async fn committed(life: &Life) -> Option<i64> {
     (partition.error_code == 0).then_some(partition.committed_offset)
 }
 
-/// A directory with every kind of file, stopped cleanly.
+/// Creates a cleanly shut down directory with every kind of file.
 async fn filled(node: &mut Node) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
@@ -241,14 +243,14 @@ async fn filled(node: &mut Node) -> SimulatedDisk {
     let command = GroupCommand::CommitOffsets(call(8, request));
     life.broker.group_call("g", command).await.unwrap();
     life.stop().await;
-    // The cleaner had nothing to do.
+    // The cleaner never ran, so write its checkpoint by hand.
     let checkpoint = node.path().join("cleaner-offset-checkpoint");
     let file = disk.open(&checkpoint, OpenMode::CreateOrTruncate).unwrap();
     file.write_all_at(b"0\n1\nother 0 1\n", 0).unwrap();
     disk
 }
 
-/// One file, one damage, one way of having stopped.
+/// One combination of file, damage and kind of shutdown.
 struct Case<'a> {
     root: &'a Path,
     file: &'a Path,
@@ -261,13 +263,13 @@ struct Case<'a> {
 impl fmt::Display for Case<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = self.file.strip_prefix(self.root).unwrap().display();
-        let stop = if self.killed { "after a kill" } else { "after a clean stop" };
+        let stop = if self.killed { "after a kill" } else { "after a clean shutdown" };
         write!(f, "{file} {:?} {stop}", self.damage)
     }
 }
 
 impl Case<'_> {
-    /// What the machine was left with.
+    /// Returns a copy of the disk with this case's damage.
     fn disk(&self, whole: &SimulatedDisk) -> SimulatedDisk {
         let disk = whole.copy();
         self.damage.inflict(&disk, self.file);
@@ -283,56 +285,57 @@ impl Case<'_> {
         }
     }
 
-    /// Is this file or its partition named in what was said?
+    /// Whether `output` names this file or its partition.
     fn is_named(&self, said: &str) -> bool {
         let name = self.file.file_name().unwrap().to_str().unwrap();
         let directory = self.file.parent().unwrap().file_name().unwrap().to_str().unwrap();
         said.contains(name) || (self.place != Place::Root && said.contains(directory))
     }
 
-    /// A flipped bit in the records of a segment that nobody had to recover: a batch is served as it lies there, and its checksum
-    /// tells. One in an index without checksums, or nothing where nothing may be, tells nobody.
+    /// Whether the broker need not report the damage: a batch with a flipped bit in a segment that
+    /// needs no recovery is served as stored, and consumers detect it by its CRC.
     fn is_seen_by_consumers(&self) -> bool {
         let is_log = self.file.extension().is_some_and(|extension| extension == "log");
         is_log && self.damage == Damage::FlippedBit
     }
 
-    /// Is the file one of this topic's?
+    /// Whether the damaged file belongs to `topic`.
     fn is_in(&self, topic: &str) -> bool {
         self.place == if topic == "t" { Place::Partition } else { Place::Other }
     }
 
-    /// What came of it.
+    /// Starts a broker on the damaged disk, checks it, and returns a summary of the outcome.
     async fn try_out(&mut self, node: &Node, whole: &Served) -> String {
         captured_log::forget();
         let life = match node.begin() {
             Ok(life) => life,
             Err(error) => return self.refused(&error.to_string()),
         };
-        let served = tokio::time::timeout(HANGS, Served::of(&life)).await.expect("it answers");
+        let served =
+            tokio::time::timeout(HANGS, Served::of(&life)).await.expect("the broker responds");
         self.compare(whole, &served);
         let said = captured_log::about(self.root);
         let is_told = served == *whole || self.is_named(&said);
         let is_told = is_told || self.is_seen_by_consumers();
-        self.must(is_told, format!("nothing is said of it: {said}"));
-        tokio::time::timeout(HANGS, self.go_on(&life)).await.expect("it answers");
-        tokio::time::timeout(HANGS, life.stop()).await.expect("it stops");
-        if served == *whole { "whole".to_owned() } else { served.difference(whole) }
+        self.must(is_told, format!("the loss is not logged: {said}"));
+        tokio::time::timeout(HANGS, self.go_on(&life)).await.expect("the broker responds");
+        tokio::time::timeout(HANGS, life.stop()).await.expect("the broker shuts down");
+        if served == *whole { "intact".to_owned() } else { served.difference(whole) }
     }
 
     fn refused(&mut self, error: &str) -> String {
         let may_be = matches!(self.place, Place::Root | Place::Metadata);
-        self.must(may_be, format!("the start is refused: {error}"));
-        self.must(self.is_named(error), format!("refused without its name: {error}"));
+        self.must(may_be, format!("startup failed: {error}"));
+        self.must(self.is_named(error), format!("the error does not name the file: {error}"));
         format!("refused: {error}")
     }
 
-    /// Nothing else is lost, and nothing false is told.
+    /// Checks that no other data is lost and that no wrong data is served.
     fn compare(&mut self, whole: &Served, served: &Served) {
-        // A log of changes that lost its end has lost topics.
+        // A metadata log that lost its tail has lost topics.
         let is_metadata = self.place == Place::Metadata;
         for (topic, found) in &served.topics {
-            let expected = whole.topics[topic].as_ref().expect("they were served");
+            let expected = whole.topics[topic].as_ref().expect("readable before the damage");
             let is_excused = self.is_in(topic) || is_metadata;
             self.must(is_excused || found.as_ref() == Ok(expected), format!("{topic}: {found:?}"));
             let Ok(found) = found else { continue };
@@ -340,14 +343,14 @@ impl Case<'_> {
             self.must(found.records.iter().all(is_right), format!("{topic} is wrong: {found:?}"));
             let is_there = |first: &&i64| found.records.contains_key(first);
             let lost = expected.aborted.difference(&found.aborted).find(is_there);
-            self.must(lost.is_none(), format!("aborted records are taken for others: {found:?}"));
+            self.must(lost.is_none(), format!("aborted records appear committed: {found:?}"));
         }
         let is_excused = is_metadata || self.place == Place::Offsets;
         let is_committed = served.committed == whole.committed;
         self.must(is_excused || is_committed, format!("committed: {:?}", served.committed));
     }
 
-    /// Writes what can be written.
+    /// Checks that a new topic and the undamaged topics accept writes.
     async fn go_on(&mut self, life: &Life) {
         life.create("new", 1, &[]);
         life.send_value("new", "as if nothing had happened").await;
@@ -392,5 +395,5 @@ async fn a_damaged_file_harms_nothing_but_what_lives_in_it_and_is_named() {
         complaints.append(&mut case.complaints);
     }
     println!("{}", outcomes.join("\n"));
-    assert!(complaints.is_empty(), "{} complaints:\n{}", complaints.len(), complaints.join("\n"));
+    assert!(complaints.is_empty(), "{} violations:\n{}", complaints.len(), complaints.join("\n"));
 }

@@ -1,4 +1,5 @@
-//! The power goes between any two changes of the disk while a partition moves from one log directory to another.
+//! Cuts the power, or exhausts a resource, between any two disk changes while a partition moves to
+//! another log directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,11 +18,11 @@ use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
 use crate::support::tier;
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
-/// States that a cut may have left, for each of them.
+/// The number of random disk states tried for each power cut.
 const CRASHES: u64 = 3;
-/// Records before the move; three fill a segment.
+/// Records written before the move; three fill a segment.
 const BEFORE: i32 = 6;
-/// Records while it goes on and behind it.
+/// Records written during and after the move.
 const LATER: i32 = 3;
 
 fn sequenced(sequence: i32) -> Vec<u8> {
@@ -50,7 +51,8 @@ async fn move_ended(life: &Life) {
     tokio::task::spawn_blocking(move || broker.moves.wait_for(&name())).await.unwrap();
 }
 
-/// Directories of the partition in all log directories: where it is, and what else begins with its name.
+/// Returns the log directories that hold the partition, and the suffixes of its other directories
+/// (`future`, `delete`).
 fn directories(node: &Node) -> (Vec<PathBuf>, Vec<String>) {
     let (mut current, mut others) = (Vec::new(), Vec::new());
     for path in node.paths() {
@@ -65,7 +67,8 @@ fn directories(node: &Node) -> (Vec<PathBuf>, Vec<String>) {
     (current, others)
 }
 
-/// A life with a move; the sequences that were acknowledged while there was power, and where the partition was to go.
+/// Runs a broker through a move. Returns the sequences acknowledged before the power cut, by
+/// offset, and the target directory.
 async fn live(node: &Node, disk: &SimulatedDisk, cut_at: usize) -> (BTreeMap<i64, i32>, PathBuf) {
     let life = node.start();
     life.create("t", 1, &[("internal.segment.bytes", "400")]);
@@ -94,7 +97,8 @@ async fn send(life: &Life, disk: &SimulatedDisk, sequence: i32, told: &mut BTree
     }
 }
 
-/// Starts on what the cut has left: everything is there once, in one place, and a move that was begun comes to its end.
+/// Restarts after the power cut. All records must exist exactly once, in one directory, and an
+/// interrupted move must finish.
 async fn check(node: &Node, told: &BTreeMap<i64, i32>, when: &str) -> PathBuf {
     let life = node.start();
     let values = life.values("t", 0, 0).await;
@@ -104,7 +108,7 @@ async fn check(node: &Node, told: &BTreeMap<i64, i32>, when: &str) -> PathBuf {
     }
     move_ended(&life).await;
     assert_eq!(life.values("t", 0, 0).await, values, "{when}");
-    // The producer goes on.
+    // The producer continues with its next sequence.
     let next = i32::try_from(values.len()).unwrap();
     life.send("t", 0, Acks::All, &sequenced(next)).await.expect(when);
     let (current, others) = directories(node);
@@ -117,7 +121,7 @@ async fn check(node: &Node, told: &BTreeMap<i64, i32>, when: &str) -> PathBuf {
     place
 }
 
-/// Where the metadata says that it is.
+/// Returns the directory that the metadata assigns to the partition.
 fn named(life: &Life) -> PathBuf {
     let image = life.broker.metadata.image();
     let id = image.topic("t").unwrap().partitions[0].directory_of(NODE).unwrap();
@@ -136,13 +140,13 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
         let (told, to) = live(&node, &disk, at).await;
         if disk.has_power() {
             println!("{at} changes; the partition was found in the new place or not: {places:?}");
-            assert!(at > 30, "a move changes next to nothing: {at}");
-            assert!(places.len() == 2, "cuts before and behind the switch");
+            assert!(at > 30, "too few disk changes for a move: {at}");
+            assert!(places.len() == 2, "power cuts before and after the switch");
             return;
         }
         for crash in 0..CRASHES {
             let when = format!("power cut at change {at}, crash {crash}");
-            let left = disk.when_power_went(at as u64 * 31 + crash).expect("it went");
+            let left = disk.when_power_went(at as u64 * 31 + crash).expect("the power was cut");
             node.faults = Arc::new(Faults::of(Arc::new(left)));
             let place: &Path = &check(&node, &told, &when).await;
             *places.entry(place == to).or_default() += 1;

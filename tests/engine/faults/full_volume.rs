@@ -1,5 +1,5 @@
-//! A file system that is really full: a small tmpfs in a namespace of our own, and a small ext4 on a loop device where that can be
-//! had. The test starts itself again inside of each.
+//! Tests on a real full file system: a small tmpfs in a private mount namespace and, where
+//! available, a small ext4 on a loop device. The test re-executes itself inside each.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,13 +12,14 @@ use crate::support::batches::batch;
 use crate::support::broker::{Life, Node, now};
 use crate::support::isolation::current_test;
 
-/// Where the volume is mounted, for the test inside.
+/// Passes the mount point to the child process.
 const VOLUME: &str = "HIGHWATER_FULL_VOLUME";
-/// Set by whoever accepts that no volume can be had on this machine.
+/// Set this variable to let the test pass on a machine where no volume can be mounted.
 const WITHOUT: &str = "HIGHWATER_WITHOUT_FULL_VOLUME";
 const VOLUME_BYTES: usize = 12 << 20;
 
-/// How to get a small volume; `$0` is the program to run, `$1` where to mount.
+/// The name, `unshare` flags and mount command of each kind of volume. In the command, `$0` is the
+/// test binary and `$1` the mount point.
 const WAYS: [(&str, &[&str], &str); 3] = [
     ("tmpfs", &["-rm"], "mount -t tmpfs -o size=12m none \"$1\""),
     ("tmpfs as root", &["-m"], "mount -t tmpfs -o size=12m none \"$1\""),
@@ -36,7 +37,7 @@ fn a_broker_on_a_full_volume_waits_for_room() {
     }
     let mut had = Vec::new();
     for (name, flags, mount) in WAYS {
-        // Root has the first as well as the second.
+        // Do not test tmpfs twice when running as root.
         if name == "tmpfs as root" && had.contains(&"tmpfs") {
             continue;
         }
@@ -54,13 +55,10 @@ fn a_broker_on_a_full_volume_waits_for_room() {
         had.push(name);
     }
     let accepted = std::env::var_os(WITHOUT).is_some();
-    assert!(
-        !had.is_empty() || accepted,
-        "no small volume can be had here; set {WITHOUT} to accept"
-    );
+    assert!(!had.is_empty() || accepted, "cannot mount a small volume; set {WITHOUT} to accept");
 }
 
-/// Runs a command of the shell where the volume is mounted.
+/// Runs a shell command in a namespace where the volume is mounted.
 fn run(flags: &[&str], mount: &str, then: &str) -> std::process::Output {
     let directory = TempDir::new().unwrap();
     let at = directory.path().join("volume");
@@ -80,13 +78,13 @@ async fn run_on_volume(volume: PathBuf) {
     let kept = life.send_value("t", "kept").await;
     fill(&life, "ballast").await;
     println!("the volume was full");
-    assert_eq!(life.values("t", 0, 0).await, [(kept.get(), "kept".into())], "reads go on");
+    assert_eq!(life.values("t", 0, 0).await, [(kept.get(), "kept".into())], "reads still work");
     assert!(!life.is_offline() && !life.shutdown.is_requested());
-    // What makes room is a change of the metadata, which find some on a full disk too.
+    // Freeing space takes a metadata change, which must succeed on a full disk too.
     life.delete("ballast");
     life.broker.run_due_jobs();
     let next = sent_once_there_is_room(&life).await;
-    assert_eq!(next, kept.plus(1), "what was refused has taken no offset");
+    assert_eq!(next, kept.plus(1), "rejected records consume no offset");
     life.stop().await;
 
     let life = node.start();
@@ -96,7 +94,7 @@ async fn run_on_volume(volume: PathBuf) {
     start_without_room(&node, &volume).await;
 }
 
-/// Fills what a killed broker left free, then starts the next one.
+/// Fills the space that a killed broker left free, then restarts the broker.
 async fn start_without_room(node: &Node, volume: &Path) {
     let filler = volume.join("filler");
     let full = std::fs::write(&filler, vec![1; VOLUME_BYTES]);
@@ -118,7 +116,7 @@ async fn start_without_room(node: &Node, volume: &Path) {
     node.check();
 }
 
-/// Sends until there is no room, not even for a small record.
+/// Produces until even a small record is rejected for lack of space.
 async fn fill(life: &Life, topic: &str) {
     life.create(topic, 1, &[("segment.bytes", "2000000"), ("file.delete.delay.ms", "0")]);
     for bytes in [500_000, 20_000, 500] {
@@ -126,7 +124,7 @@ async fn fill(life: &Life, topic: &str) {
         let mut sent = 0;
         while is_taken(life, topic, &records).await {
             sent += bytes;
-            assert!(sent < 2 * VOLUME_BYTES, "the volume has no end");
+            assert!(sent < 2 * VOLUME_BYTES, "the volume never fills up");
         }
     }
 }
@@ -139,7 +137,7 @@ async fn is_taken(life: &Life, topic: &str, records: &[u8]) -> bool {
     }
 }
 
-/// The deleted topic's files are removed in the background.
+/// Retries a produce until the deleted topic's files have been removed in the background.
 async fn sent_once_there_is_room(life: &Life) -> highwater::types::Offset {
     let records = batch(&[(b"again", now())], None);
     loop {

@@ -1,4 +1,4 @@
-//! Any change, or any read, of the disk fails: once, or from then on.
+//! Fails each disk change or read in turn, either once or persistently.
 
 use std::sync::Arc;
 
@@ -8,38 +8,36 @@ use crate::support::faulty_files::Faults;
 use crate::support::simulated_disk::{Fault, Touch};
 use crate::support::tier;
 
-/// Fails once: whoever goes on must not count on what was to be written.
+/// After a transient failure the broker must not assume that the write happened.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_fails_once_takes_nothing_that_clients_were_told() {
     fail_each(libc::EIO, false, 0).await;
 }
 
-/// A disk that gives up.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fails_for_good_takes_nothing_that_clients_were_told() {
     fail_each(libc::EIO, true, 0).await;
 }
 
-/// A file system that the kernel made read-only.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_becomes_read_only_takes_nothing_that_clients_were_told() {
     fail_each(libc::EROFS, true, 1).await;
 }
 
-/// Somebody takes the rights away.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_may_not_be_changed_any_more_takes_nothing_that_clients_were_told() {
     fail_each(libc::EACCES, true, 0).await;
 }
 
-/// One that lasts looks much the same from one change to the next: every other one is enough.
+/// Fails each change from `first` on. Consecutive persistent failures are similar, so only every
+/// second one is tried.
 async fn fail_each(errno: i32, lasting: bool, first: usize) {
     let panics = panics::watch();
     let mut after = first;
     loop {
         let mut machine = Machine::new();
         machine.disk.break_at(Some(Fault { what: Touch::Change, after, lasting, errno }));
-        let when = format!("error {errno} at change {after}, lasting: {lasting}");
+        let when = format!("error {errno} at change {after}, persistent: {lasting}");
         if let Ok(life) = machine.node.begin() {
             machine.live(&life).await;
             life.stop().await;
@@ -47,7 +45,7 @@ async fn fail_each(errno: i32, lasting: bool, first: usize) {
         if machine.disk.count(Touch::Change) <= after {
             break;
         }
-        // What was not synced, also by a sync that failed, is gone.
+        // Discard all unsynced data, including that of failed syncs.
         let left = machine.disk.crashed(after as u64);
         machine.node.faults = Arc::new(Faults::of(Arc::new(left)));
         machine.told.check(&machine.node, &machine.clock, &when).await;

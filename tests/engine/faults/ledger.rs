@@ -1,4 +1,5 @@
-//! What clients were told and what they only tried, and whether the broker stands by it.
+//! Records what clients attempted and what the broker acknowledged, and verifies a restarted broker
+//! against it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,38 +10,39 @@ use highwater::env::ManualClock;
 use crate::support::batches::{Sender, batch};
 use crate::support::broker::{Life, Node, only};
 
-/// Producers with an id, and what they write to: nothing is ever deleted of the first topic, and soon everything of the other.
+/// The topic and id of each idempotent producer. The first topic keeps all its records; those of
+/// the second soon expire.
 const PRODUCERS: [(&str, i64); 2] = [("kept", 7), ("expired", 8)];
 
-/// Longer than any delay of a removal.
+/// Longer than any file deletion delay.
 const LATER_MS: i64 = 400_000;
 
-/// One topic of a name, from its creation to its deletion.
+/// One topic, from its creation to its deletion. A name can have several incarnations.
 #[derive(Clone, Debug, Default)]
 pub struct Incarnation {
     pub told_created: bool,
     pub tried_delete: bool,
     pub told_deleted: bool,
-    /// Values of records by their offsets.
+    /// Acknowledged values by offset.
     pub acknowledged: BTreeMap<i64, String>,
-    /// Records sent.
+    /// The number of records sent.
     pub tried: usize,
-    /// Everything below was deleted, as clients were told.
+    /// The log start offset that DeleteRecords acknowledged.
     pub start_told: i64,
-    /// Nothing from here on may have been deleted.
+    /// No record at or above this offset may have been deleted.
     pub start_tried: i64,
 }
 
-/// All that is known outside of the broker.
+/// The incarnations of each topic name.
 #[derive(Clone, Debug, Default)]
 pub struct Told(pub BTreeMap<&'static str, Vec<Incarnation>>);
 
-/// The value of a record: whose it is and which.
+/// Builds a record value that identifies its topic, incarnation and number.
 pub fn value(topic: &str, incarnation: usize, number: usize) -> String {
     format!("{topic}/{incarnation}/{number:04}/{}", "x".repeat(40))
 }
 
-/// A record of the topic's producer, if it has one.
+/// Builds a batch, using the topic's idempotent producer if it has one.
 pub fn record(topic: &str, value: &str, sequence: usize, timestamp: i64) -> Vec<u8> {
     let producer = PRODUCERS.iter().find(|(of, _)| *of == topic);
     let sequence = sequence as i32;
@@ -50,7 +52,7 @@ pub fn record(topic: &str, value: &str, sequence: usize, timestamp: i64) -> Vec<
 }
 
 impl Told {
-    /// Starts the node and looks whether everything holds, then stops it.
+    /// Starts the node, verifies it against the ledger, and stops it.
     pub async fn check(&self, node: &Node, clock: &ManualClock, when: &str) {
         let life = node.begin().unwrap_or_else(|error| panic!("{when}: {error}"));
         for (topic, incarnations) in &self.0 {
@@ -63,14 +65,14 @@ impl Told {
         clock.advance_ms(LATER_MS);
         life.broker.run_due_jobs();
         while node.names("").iter().any(|name| name.ends_with("-delete")) {
-            // Housekeeping took the job before, and is at it.
+            // The housekeeping thread took the job and is still running it.
             tokio::task::yield_now().await;
         }
         life.stop().await;
         node.check();
     }
 
-    /// The producer's last batch is known again, at its offset.
+    /// Checks that the producer's last batch is detected as a duplicate at its original offset.
     async fn check_producer(&self, life: &Life, topic: &str, when: &str) {
         let Some(one) = self.0.get(topic).and_then(|incarnations| incarnations.last()) else {
             return;
@@ -78,7 +80,7 @@ impl Told {
         let Some((offset, value)) = one.acknowledged.last_key_value() else { return };
         let sequence: usize = value.split('/').nth(2).unwrap().parse().unwrap();
         if sequence + 1 < one.tried {
-            // What came behind may be there or not.
+            // Later batches have an unknown outcome.
             return;
         }
         let again = record(topic, value, sequence, 1_700_000_000_000);
@@ -89,7 +91,7 @@ impl Told {
     }
 }
 
-/// A new topic can be created and written to.
+/// Checks that a new topic can be created and written to.
 async fn goes_on(life: &Life, when: &str) {
     life.create("next", 1, &[]);
     let sent = life.send("next", 0, Acks::All, &record("next", "v", 0, 1_700_000_000_000)).await;
@@ -131,10 +133,9 @@ async fn check_topic(life: &Life, topic: &str, incarnations: &[Incarnation], whe
     for ((at, found), offset) in values.iter().zip(earliest..) {
         assert_eq!(*at, offset, "{when}: {topic}: a gap");
         assert!(expected(*at).is_none_or(|value| value == *found), "{when}: {topic} {at}: {found}");
-        assert!(last.as_ref() < Some(found), "{when}: {topic}: {found} behind {last:?}");
+        assert!(last.as_ref() < Some(found), "{when}: {topic}: {found} after {last:?}");
         last = Some(found.clone());
     }
 }
 
-/// Shared by those who play the machine.
 pub type SharedClock = Arc<ManualClock>;

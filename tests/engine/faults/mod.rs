@@ -1,5 +1,6 @@
-//! A whole broker while its disk fails: power cuts, no room, errors and damage at every step. Every test runs the same life (see
-//! `life`), and every one asks the same of the next life: what clients were told still holds.
+//! A whole broker on a failing disk: power cuts, resource exhaustion, I/O errors and corruption at
+//! every step. Most tests run the same `workload`, then restart the broker and verify with the
+//! `ledger` that everything acknowledged still holds.
 
 mod captured_log;
 mod cleaning;

@@ -1,4 +1,5 @@
-//! The power goes between any two changes of the disk, while topics are made, rolled, expired, cut and deleted.
+//! Cuts the power between any two disk changes while topics are created, rolled, expired, trimmed
+//! and deleted.
 
 use std::sync::Arc;
 
@@ -7,9 +8,9 @@ use super::workload::Machine;
 use crate::support::faulty_files::Faults;
 use crate::support::tier;
 
-/// States that a cut may have left, for each of them.
+/// The number of random disk states tried for each power cut.
 const CRASHES: u64 = 2;
-/// Tests that share the cuts.
+/// The number of tests among which the power cuts are divided.
 const SHARES: usize = 2;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,7 +38,7 @@ async fn cut_at_each_of(share: usize) {
         for crash in 0..CRASHES {
             let when = format!("power cut at change {at}, crash {crash}");
             let seed = at as u64 * 31 + crash;
-            let left = machine.disk.when_power_went(seed).expect("it went");
+            let left = machine.disk.when_power_went(seed).expect("the power was cut");
             machine.node.faults = Arc::new(Faults::of(Arc::new(left)));
             machine.told.check(&machine.node, &machine.clock, &when).await;
             panics.assert_quiet(&when);
@@ -45,5 +46,5 @@ async fn cut_at_each_of(share: usize) {
         at += SHARES * tier::sweep_stride();
     }
     println!("{at} changes");
-    assert!(at > 150, "a life changed next to nothing: {at}");
+    assert!(at > 150, "too few disk changes for the workload: {at}");
 }

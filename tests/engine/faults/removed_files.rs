@@ -1,5 +1,5 @@
-//! Somebody removes or cuts the files of a running broker. Linux goes on writing to files without a name, so nothing fails by
-//! itself: the periodic look at logs notices.
+//! The files of a running broker are removed or truncated externally. Linux keeps writing to
+//! unlinked files, so no operation fails; the periodic log check must detect it.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use super::panics;
 use crate::support::batches::batch;
 use crate::support::broker::{Life, Node, now};
 
-/// Logs are looked at so long after they were written to.
+/// A log is checked this long after a write.
 const LOOK_MS: i64 = 10_000;
-/// Checkpoints are written so often.
+/// The checkpoint interval.
 const CHECKPOINT_MS: i64 = 60_000;
 
-/// Topics `t` and `other` with a record in each.
+/// Starts a broker with one record each in the topics `t` and `other`.
 async fn started() -> (Node, Arc<ManualClock>, Life) {
     let (node, clock) = Node::in_frozen_time();
     let life = node.start();
@@ -35,7 +35,7 @@ async fn is_refused(life: &Life, topic: &str) -> bool {
     }
 }
 
-/// Looks come, here or in the background, until the topic takes no more records.
+/// Triggers log checks until the topic rejects appends.
 async fn looks_until_refused(life: &Life, clock: &ManualClock, topic: &str) {
     while !is_refused(life, topic).await {
         clock.advance_ms(LOOK_MS);
@@ -54,9 +54,9 @@ async fn a_partition_whose_directory_is_removed_takes_no_more_records_and_others
     life.broker.health.enter(Phase::Ready);
     assert!(life.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
     let latest = life.list("t", highwater::broker::OffsetQuery::Latest).finish().await;
-    assert_eq!(latest.len(), 1, "nobody waits for ever");
+    assert_eq!(latest.len(), 1, "ListOffsets does not hang");
     life.stop().await;
-    assert!(node.names(".kafka_cleanshutdown").is_empty(), "the stop was not clean");
+    assert!(node.names(".kafka_cleanshutdown").is_empty(), "the shutdown is not marked clean");
 
     let life = node.start();
     assert_eq!(life.read("t", 0, 0).await.unwrap_err(), FetchError::Storage, "not served empty");
@@ -71,7 +71,8 @@ async fn a_log_that_is_cut_under_its_writer_takes_no_more_records() {
     let (node, clock, life) = started().await;
     let log = node.path().join("t-0/00000000000000000000.log");
     std::fs::OpenOptions::new().write(true).open(log).unwrap().set_len(0).unwrap();
-    // What is written behind the cut leaves a hole, so that the length looks right again; the look comes first.
+    // Run the check first: an append after the truncation would leave a hole and restore the
+    // expected length.
     clock.advance_ms(LOOK_MS);
     life.broker.run_due_jobs();
     looks_until_refused(&life, &clock, "t").await;

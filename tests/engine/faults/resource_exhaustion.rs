@@ -1,4 +1,5 @@
-//! The disk is full, or no file may be opened any more, from any moment of a life on; then there is room again.
+//! Disk space or file descriptors run out at any point of the workload and later become available
+//! again.
 
 use super::panics;
 use super::workload::Machine;
@@ -48,7 +49,7 @@ async fn descriptors_that_run_out_at_any_file_are_waited_for() {
     assert!(after > 50, "{after}");
 }
 
-/// What closing a log writes finds no room: the next start must not take the stop for a clean one.
+/// Closing the logs fails with ENOSPC, so the next startup must not treat the shutdown as clean.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_without_room_is_not_clean_and_loses_nothing() {
     let mut machine = Machine::new();
@@ -58,10 +59,11 @@ async fn a_stop_without_room_is_not_clean_and_loses_nothing() {
     life.stop().await;
     assert!(machine.node.names(".kafka_cleanshutdown").is_empty());
     machine.disk.limit(usize::MAX);
-    machine.told.check(&machine.node, &machine.clock, "a stop without room").await;
+    machine.told.check(&machine.node, &machine.clock, "shutdown on a full disk").await;
 }
 
-/// A life in which room runs out; then `relieve` makes some, and the same life must go on. What `relieve` said.
+/// Runs the workload until a resource runs out, calls `relieve`, and checks that the same broker
+/// continues. Returns whether the resource ran out.
 async fn live_and_recover(
     machine: &mut Machine,
     when: &str,
@@ -75,7 +77,7 @@ async fn live_and_recover(
     };
     machine.live(&life).await;
     let ran_out = relieve(machine);
-    assert!(!life.is_offline() && !life.shutdown.is_requested(), "{when}: it gave up");
+    assert!(!life.is_offline() && !life.shutdown.is_requested(), "{when}: the broker failed");
     life.create("relief", 1, &[]);
     life.send_value("relief", "there is room again").await;
     life.stop().await;

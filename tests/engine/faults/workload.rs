@@ -1,5 +1,5 @@
-//! One life of a broker with a roll, retention, DeleteRecords, a deleted topic and one of the same name: everything that removes
-//! something. Steps may fail; what was acknowledged is written down.
+//! A workload with every operation that removes data: segment rolls, retention, DeleteRecords, and
+//! deleting and recreating a topic. Steps may fail; the ledger records what was acknowledged.
 
 use highwater::broker::{Acks, DeleteRecords};
 use highwater::env::ManualClock;
@@ -15,7 +15,7 @@ const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
 /// Three records fill a segment.
 const SEGMENTS: (&str, &str) = ("internal.segment.bytes", "400");
 
-/// A machine, and who writes down what it says.
+/// A node on a simulated disk, with the ledger of its responses.
 pub struct Machine {
     pub disk: SimulatedDisk,
     pub clock: SharedClock,
@@ -30,7 +30,7 @@ impl Machine {
         Self { disk, clock, node, told: Told::default() }
     }
 
-    /// Everything from the first topic to the last.
+    /// Runs the whole workload.
     pub async fn live(&mut self, life: &Life) {
         self.create(life, "kept", &[SEGMENTS]);
         self.send(life, "kept", 5).await;
@@ -47,21 +47,21 @@ impl Machine {
         self.delete(life, "gone");
         self.create(life, "gone", &[]);
         self.send(life, "gone", 1).await;
-        // Each waits for the syncs that retention needs.
+        // Each send also waits out the syncs that retention depends on.
         self.send(life, "expiring", 1).await;
         self.pass(life);
         self.send(life, "kept", 2).await;
         self.pass(life);
     }
 
-    /// What the broker says counts while the machine has power.
+    /// Responses count as acknowledged only before the power cut.
     fn hears(&self) -> bool {
         self.disk.has_power()
     }
 
     fn incarnation(&mut self, topic: &'static str) -> (usize, &mut Incarnation) {
         let all = self.told.0.entry(topic).or_default();
-        (all.len() - 1, all.last_mut().expect("it was created before"))
+        (all.len() - 1, all.last_mut().expect("the topic was created"))
     }
 
     fn create(&mut self, life: &Life, name: &'static str, configs: &[(&str, &str)]) {
@@ -71,7 +71,7 @@ impl Machine {
             configs: configs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect(),
         };
         let created = only(life.broker.metadata.create_topics(vec![topic])).is_ok();
-        // One that could not be created because the last one is still there is none.
+        // A creation that failed because the previous topic still exists is not a new incarnation.
         if self.hears() && !created && self.told.0.contains_key(name) {
             return;
         }
@@ -96,7 +96,7 @@ impl Machine {
             let (number, told_next) = (one.tried, one.acknowledged.len());
             one.tried += 1;
             let value = value(topic, incarnation, number);
-            // A producer goes on where it was acknowledged, as long as nothing failed; then it has given up.
+            // The sequence is the attempt number; failed batches are not retried.
             let record = record(topic, &value, number, timestamp);
             let sent = life.send(topic, 0, Acks::All, &record).await;
             let hears = self.hears();
@@ -117,7 +117,7 @@ impl Machine {
         }
     }
 
-    /// Retention, removal of files, checkpoints.
+    /// Runs retention, file removal and checkpoints.
     fn pass(&mut self, life: &Life) {
         for topic in ["expiring", "expired"] {
             let one = self.incarnation(topic).1;

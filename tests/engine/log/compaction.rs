@@ -1,8 +1,8 @@
-//! Compaction against a model: random records, tombstones and transactions, rounds with too little room for their keys, a
-//! clock that jumps, restarts, and power cuts at every step of a round.
+//! Model test of compaction: random records, tombstones and transactions, key maps that are too
+//! small, clock jumps, restarts, and a power cut at every step of a round.
 //!
-//! What always holds: offsets never change; what is left is what was written; the newest record of each key is there; no
-//! consumer sees aborted data; producers go on where they were.
+//! Invariants: offsets never change, remaining records are unmodified, the latest record of each
+//! key survives, aborted data is never delivered, and producer state is preserved.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -33,10 +33,10 @@ use crate::support::tier;
 const SEEDS: u64 = 30;
 const STEPS: usize = 90;
 const KEYS: usize = 9;
-/// The first is idempotent, the others transactional.
+/// Producer 0 is idempotent; the others are transactional.
 const PRODUCERS: usize = 3;
 const DELETE_RETENTION_MS: i64 = 1_000;
-/// Slots of the map: fewer than keys in some worlds.
+/// The size of a key map slot. Some seeds use fewer slots than there are keys.
 const SLOT_BYTES: usize = 24;
 
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Pace for NoPace {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// No part of a transaction, or of one that was committed.
+    /// Non-transactional or committed.
     Good,
     Open,
     Aborted,
@@ -63,7 +63,8 @@ struct Written {
     timestamp: i64,
     fate: Fate,
     producer: Option<usize>,
-    /// The round that may first have given it a horizon, and the one that surely did.
+    /// The times of the first round that may have set its delete horizon and of the first that
+    /// certainly did.
     first_tried: Option<i64>,
     first_done: Option<i64>,
 }
@@ -82,10 +83,10 @@ struct World {
     settings: TopicSettings,
     map_slots: usize,
     written: BTreeMap<i64, Written>,
-    /// Marker of the transaction that each record belongs to, once there is one.
+    /// Maps each record's offset to that of its transaction marker, once written.
     markers: BTreeMap<i64, i64>,
     producing: [Producing; PRODUCERS],
-    /// An older view, and what it read when it was new.
+    /// An old view, and the bytes that it returned when it was taken.
     reader: Option<(Arc<LogView>, Vec<u8>)>,
     checkpoint: Option<Offset>,
     synced: Offset,
@@ -146,7 +147,8 @@ impl World {
         OpenLog { start, log_start, cleaned_to, producer_id_expiration_ms: i64::MAX, ..args }
     }
 
-    /// A reader takes a view, and reads all of it some time later, whatever was cleaned and removed meanwhile.
+    /// Takes a view, or re-reads the one taken earlier. Cleaning and file removal in between must
+    /// not change its contents.
     fn read(&mut self, log: &Log) {
         match self.reader.take() {
             Some((view, expected)) => {
@@ -247,7 +249,8 @@ impl World {
         self.sync_sealed(log, active_base);
     }
 
-    /// Sealed segments are whole on disk: a hole that a power cut leaves in one would look as if it were cleaned.
+    /// Syncs after a roll. A hole left in a sealed segment by a power cut would be
+    /// indistinguishable from cleaning.
     fn sync_sealed(&mut self, log: &mut Log, active_base: Offset) {
         if log.active_base() != active_base {
             self.sync(log);
@@ -269,7 +272,7 @@ impl World {
         CleaningLimits { keys, buffer_bytes: 200 }
     }
 
-    /// One round, as the broker drives it.
+    /// Runs one cleaning round as the broker does.
     fn clean(&mut self, log: &mut Log) -> Result<(), CleanError> {
         let settled = log.view().first_open.unwrap_or(self.synced).min(self.synced);
         let standing = Standing { checkpoint: self.checkpoint, settled, now: self.clock.wall() };
@@ -295,7 +298,7 @@ impl World {
         Ok(())
     }
 
-    /// Offsets of the records that are left; each is what was written.
+    /// Returns the offsets of the remaining records and asserts that each is unmodified.
     fn left(&self, log: &Log) -> Vec<i64> {
         let seed = self.seed;
         let mut left = Vec::new();
@@ -323,13 +326,13 @@ impl World {
         left
     }
 
-    /// Offset of the newest record of each key that is not aborted, below `end`.
+    /// Returns the offset of the latest non-aborted record of each key below `end`.
     fn newest(&self, end: i64) -> BTreeMap<&str, i64> {
         let good = self.written.range(..end).filter(|(_, record)| record.fate != Fate::Aborted);
         good.map(|(offset, record)| (record.key.as_str(), *offset)).collect()
     }
 
-    /// What holds at any time.
+    /// Checks the invariants that hold at all times.
     fn check(&self, log: &Log) {
         let (view, seed) = (log.view(), self.seed);
         let left = self.left(log);
@@ -371,7 +374,7 @@ impl World {
         }
     }
 
-    /// What a round that came to its end leaves.
+    /// Checks the result of a completed round.
     fn check_clean(&self, log: &Log, end: i64) {
         let (seed, now) = (self.seed, self.now());
         let newest = self.newest(end);
@@ -384,7 +387,7 @@ impl World {
         }
     }
 
-    /// Ends this life of the log and begins the next one.
+    /// Reopens the log after a clean shutdown, a kill or a power cut.
     fn restart(&mut self, mut log: Log) -> Log {
         self.reader = None;
         let log_start = log.view().log_start;
@@ -418,7 +421,7 @@ impl World {
         log
     }
 
-    /// What lies behind the end was never synced and is gone.
+    /// Removes from the model everything from `end` on, which was never synced and is lost.
     fn forget_from(&mut self, end: i64) {
         self.written.split_off(&end);
         for offset in self
@@ -441,7 +444,7 @@ impl World {
         }
     }
 
-    /// Whoever was there is remembered with its last sequence, whatever the cleaner has taken.
+    /// Checks that every producer keeps its last sequence, whatever the cleaner has removed.
     fn check_producers(&self, log: &Log) {
         let known = log.active_producers();
         for (id, producing) in self.producing.iter().enumerate() {
@@ -473,7 +476,7 @@ fn a_compacted_log_does_what_its_model_does() {
     }
 }
 
-/// A log with dirty segments and everything synced.
+/// Returns a fully synced log with dirty segments.
 fn dirty(seed: u64) -> (World, Log) {
     let mut world = World::new(seed);
     world.settings.cleanup_policy.delete = false;
@@ -524,10 +527,11 @@ fn a_power_cut_at_any_step_of_a_round_leaves_the_log_whole() {
         }
         all_operations += operations;
     }
-    assert!(all_operations > 60, "the rounds wrote next to nothing: {all_operations} operations");
+    assert!(all_operations > 60, "the rounds wrote too little: {all_operations} operations");
 }
 
-/// Kafka's recovery points lie up to a minute behind its cleaner, and the policy may have changed since.
+/// Kafka's recovery points lag its cleaner by up to a minute, and the cleanup policy may have
+/// changed since.
 #[test]
 fn gaps_that_the_cleaner_left_are_no_losses_under_another_policy() {
     const SEEDS: u64 = 20;
@@ -543,7 +547,7 @@ fn gaps_that_the_cleaner_left_are_no_losses_under_another_policy() {
     }
 }
 
-/// A round on a disk that breaks in its middle; true if it came to its end before.
+/// Runs a round on a disk that fails partway. Returns whether the round completed first.
 fn cut_short(world: &mut World, log: &mut Log) -> bool {
     let settled = log.view().first_open.unwrap_or(world.synced);
     let (checkpoint, now) = (world.checkpoint, world.clock.wall());
@@ -575,7 +579,7 @@ fn a_cleaned_segment_is_as_old_as_the_last_one_it_was_made_of() {
     let mut ages = BTreeMap::new();
     for (number, base) in (1..).zip(log_files(&world.disk)) {
         let path = directory().join(format!("{base:020}.log"));
-        let file = world.disk.open(&path, OpenMode::ReadOnly).expect("there");
+        let file = world.disk.open(&path, OpenMode::ReadOnly).expect("the path exists");
         ages.insert(base, NOW.get() + number);
         file.set_modified(Timestamp::new(NOW.get() + number)).expect("the disk works");
     }
@@ -583,19 +587,20 @@ fn a_cleaned_segment_is_as_old_as_the_last_one_it_was_made_of() {
     world.checkpoint = None;
     world.clean(&mut log).expect("the disk works");
     let left: Vec<i64> = log_files(&world.disk).filter(|base| *base < sealed.get()).collect();
-    assert!(left.len() < ages.len() - 1, "some became one: {left:?} of {ages:?}");
+    assert!(left.len() < ages.len() - 1, "segments were merged: {left:?} of {ages:?}");
     for (number, base) in left.iter().enumerate() {
         let next = left.get(number + 1).copied().unwrap_or(sealed.get());
         let last = ages.range(..next).next_back().expect("one at or below").1;
         let path = directory().join(format!("{base:020}.log"));
-        let stat = world.disk.stat(&path).expect("readable").expect("there");
+        let stat = world.disk.stat(&path).expect("readable").expect("the path exists");
         assert_eq!(stat.modified.get(), *last, "{base}");
     }
 }
 
-/// Bases of the segments on disk.
+/// Lists the base offsets of the segments on disk.
 fn log_files(disk: &SimulatedDisk) -> impl Iterator<Item = i64> {
-    let names = disk.list(&directory()).expect("there").into_iter().map(|entry| entry.name);
+    let names =
+        disk.list(&directory()).expect("the path exists").into_iter().map(|entry| entry.name);
     names.filter_map(|name| name.strip_suffix(".log")?.parse().ok())
 }
 
@@ -613,5 +618,5 @@ fn a_checkpoint_outside_the_log_counts_for_nothing() {
     assert_eq!([6, end + 1].map(dirty_from), [(7, true); 2], "below the start, above the end");
     assert_eq!([7, end].map(dirty_from), [(7, false), (end, false)]);
     world.checkpoint = Some(Offset::new(end + 1));
-    world.clean(&mut log).expect("it is cleaned from its start");
+    world.clean(&mut log).expect("cleaning restarts at the log start offset");
 }

@@ -1,4 +1,4 @@
-//! Power cuts, full disks and broken disks: what was synced is kept, nothing is half visible.
+//! Power cuts, full disks and failed disks: synced data is kept, and no partial write is visible.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,13 +21,14 @@ use crate::support::tier;
 const LIVES: u64 = 4;
 const STEPS: usize = 40;
 const SEEDS: u64 = 200;
-/// Seeds in which the power went between a roll and the sync of what seals a segment, with the recovery point right there.
+/// Regression seeds: the power is cut between a roll and the sync of the sealed segment's files,
+/// with the recovery point at the roll.
 const AT_THE_SEAL: [u64; 3] = [263, 389, 653];
-/// Seeds in which segments expired whose producer state was not synced yet.
+/// Regression seeds: segments expire before their producer state is synced.
 const EXPIRED_AT_ONCE: [u64; 2] = [204, 2867];
-/// Sends outside of transactions.
+/// The id of the idempotent, non-transactional producer.
 const PRODUCER: i64 = 5;
-/// Send in transactions.
+/// The ids of the transactional producers.
 const TRANSACTIONAL: [i64; 3] = [10, 11, 12];
 
 fn directory() -> PathBuf {
@@ -44,18 +45,19 @@ fn args(disk: &SimulatedDisk, seed: u64, start: StartMode, log_start: Offset) ->
     OpenLog { start, log_start, ..open_args(&disk.env(seed), &directory(), settings) }
 }
 
-/// What the world outside the log knows.
+/// The expected state of the log.
 struct World {
     random: SeededRandom,
-    /// Every batch as it was stored, with its first offset and the one behind it.
+    /// The base offset, end offset and stored bytes of every batch.
     appended: Vec<(Offset, Offset, Vec<u8>)>,
-    /// Everything below was synced.
+    /// Everything below this offset was synced.
     synced: Offset,
-    /// Last written recovery point.
+    /// The last checkpointed recovery point.
     recovery_point: Offset,
-    /// Last written log start.
+    /// The last checkpointed log start offset.
     log_start: Offset,
-    /// Highest log start there ever was: the epochs below may be forgotten, also if a power cut brings back their records.
+    /// The highest log start offset ever reached. Leader epochs below it may be lost even if a
+    /// power cut brings their records back.
     deleted_to: Offset,
     now_ms: i64,
 }
@@ -111,7 +113,7 @@ impl World {
         self.append_bytes(log, epoch, &batch(&values, Some(sender)));
     }
 
-    /// Ends somebody's transaction, if it is open.
+    /// Writes a marker for a random producer, which ends its transaction if one is open.
     fn end_transaction(&mut self, log: &mut Log, epoch: LeaderEpoch) {
         let id = TRANSACTIONAL[below(&self.random, TRANSACTIONAL.len())];
         let commit = below(&self.random, 2) == 0;
@@ -127,7 +129,7 @@ impl World {
         self.appended.push((appended.base_offset, appended.end_offset, stored));
     }
 
-    /// Headers of what a producer has sent.
+    /// Returns the headers of a producer's data batches.
     fn sent_by(&self, id: i64) -> impl DoubleEndedIterator<Item = BatchHeader> {
         let headers = self.appended.iter().filter_map(|(_, _, bytes)| BatchHeader::parse(bytes));
         headers.filter(move |header| header.producer_id.get() == id && !header.is_control())
@@ -147,12 +149,12 @@ impl World {
         self.synced = work.end;
     }
 
-    /// The power goes in the middle of a sync: what it covers is not counted, and never asked for again.
+    /// Syncs the pending files in two parts, split at random.
     fn sync_half(&mut self, log: &mut Log) {
         let Some(work) = log.take_sync_work() else { return };
         let half = below(&self.random, work.files.len() + 1);
         work.files[..half].iter().for_each(|file| file.sync().expect("the disk works"));
-        // The rest is synced after all, before anything else happens: the sync thread is the only one.
+        // Nothing can intervene before the rest is synced, because only one thread syncs a log.
         work.files[half..].iter().for_each(|file| file.sync().expect("the disk works"));
         for directory in &work.directories {
             self.files(log).sync_dir(directory).expect("the disk works");
@@ -165,7 +167,8 @@ impl World {
         log.file_system()
     }
 
-    /// Is the recovered log a prefix of what was appended, and long enough?
+    /// Asserts that the recovered log is a prefix of what was appended and includes everything
+    /// synced.
     fn check(&mut self, log: &Log, seed: u64) {
         let view = log.view();
         assert!(view.log_end >= self.synced, "seed {seed}: {} < {}", view.log_end, self.synced);
@@ -191,7 +194,7 @@ impl World {
         self.check_transactions(log, seed);
     }
 
-    /// What is open and what was aborted follows from the batches that are kept.
+    /// Asserts that the open and aborted transactions match the surviving batches.
     fn check_transactions(&self, log: &Log, seed: u64) {
         let (view, mut open, mut aborted) = (log.view(), BTreeMap::new(), Vec::new());
         for (base, _, bytes) in &self.appended {
@@ -214,18 +217,19 @@ impl World {
         assert_eq!(found, aborted, "seed {seed}");
     }
 
-    /// The last batch is still recognised, and the next one fits.
+    /// Asserts that the producer's last batch is still detected as a duplicate.
     fn check_producer(&self, log: &mut Log, epoch: LeaderEpoch, seed: u64) {
         let Some(newest) = self.sent_by(PRODUCER).next_back() else { return };
         let mut appended = self.appended.iter();
-        let (base, _, stored) =
-            appended.find(|(base, ..)| *base == newest.base_offset).expect("it is there");
+        let (base, _, stored) = appended
+            .find(|(base, ..)| *base == newest.base_offset)
+            .expect("the batch was appended");
         let again = log.append(&checked(stored), epoch, NOW).expect("a duplicate");
         assert!(again.duplicate && again.base_offset == *base, "seed {seed}");
     }
 }
 
-/// Lives of a log with a power cut at the end of each.
+/// Runs a log several times, ending each run with a power cut.
 fn live_and_crash(seed: u64) {
     let mut disk = SimulatedDisk::new();
     let mut world = World::new(seed);
@@ -233,7 +237,7 @@ fn live_and_crash(seed: u64) {
     for life in 0..LIVES {
         let epoch = LeaderEpoch::new(life as i32);
         let mut log = Log::open(args(&disk, seed, start, world.log_start))
-            .unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
+            .unwrap_or_else(|error| panic!("seed {seed}, run {life}: {error}"));
         world.check(&log, seed);
         world.check_producer(&mut log, epoch, seed);
         if life > 0 {
@@ -263,7 +267,7 @@ fn a_power_cut_takes_nothing_that_was_synced() {
     }
 }
 
-/// With a checkpoint and a rest every few steps, and a second power cut in the recovery.
+/// Checkpoints and idles the log every few steps, and cuts the power again after each recovery.
 #[test]
 fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_would() {
     let epoch = LeaderEpoch::new(0);
@@ -279,7 +283,8 @@ fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_woul
         let recover = |disk: &SimulatedDisk, world: &World| {
             let start = StartMode::Unclean { recovery_point: world.recovery_point };
             let args = args(disk, seed, start, world.log_start);
-            Log::open(OpenLog { settings: Arc::new(settings.clone()), ..args }).expect("it opens")
+            Log::open(OpenLog { settings: Arc::new(settings.clone()), ..args })
+                .expect("the log opens")
         };
         for _ in 0..2 * LIVES {
             recover(&disk, &world);
@@ -302,7 +307,8 @@ fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_woul
     }
 }
 
-/// Short lives without transactions, whose recoveries mostly leave the last segment unfinished.
+/// Uses short runs without transactions, so that recovery mostly leaves the last segment's indexes
+/// and snapshot unwritten.
 #[test]
 fn kills_stops_and_power_cuts_in_any_order_leave_nothing_stale() {
     let epoch = LeaderEpoch::new(0);
@@ -310,12 +316,12 @@ fn kills_stops_and_power_cuts_in_any_order_leave_nothing_stale() {
         let (mut disk, mut world) = (SimulatedDisk::new(), World::new(seed));
         for _ in 0..4 * LIVES {
             let start = StartMode::Unclean { recovery_point: world.recovery_point };
-            let mut log = Log::open(args(&disk, seed, start, Offset::ZERO)).expect("it opens");
+            let mut log = Log::open(args(&disk, seed, start, Offset::ZERO)).expect("the log opens");
             world.check(&log, seed);
             world.check_producer(&mut log, epoch, seed);
             world.sync(&mut log);
             check(&disk, &directory(), Closed::No, Offset::ZERO);
-            // The directory of a log that was never written to need not be on disk.
+            // Append at least once, because the directory of an unwritten log need not be on disk.
             for _ in 0..below(&world.random, 4).max(usize::from(world.appended.is_empty())) {
                 world.append(&mut log, epoch, (PRODUCER, false));
             }
@@ -355,7 +361,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
                 Err(AppendError::NoRoom(_)) => refused += 1,
                 Err(other) => panic!("{other}"),
             }
-            // Now and then somebody makes room.
+            // Free some space from time to time.
             if refused > 3 {
                 disk.limit(disk.used_bytes() + limit_bytes);
                 refused = 0;
@@ -366,7 +372,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
         let before = read_all(log.view(), Offset::ZERO);
         assert_eq!(scan(&before).count(), kept.len());
         disk.limit(usize::MAX);
-        log.close().expect("there is room again");
+        log.close().expect("space is free again");
         check(&disk, &directory(), Closed::Yes, Offset::ZERO);
         let log = Log::open(args(&disk, 1, StartMode::Clean, Offset::ZERO)).expect("opens");
         assert!(read_all(log.view(), Offset::ZERO) == before);
@@ -381,7 +387,7 @@ fn a_full_disk_takes_no_marker_that_readers_would_not_know_of() {
             Log::open(args(&disk, 1, StartMode::Clean, Offset::ZERO)).expect("the disk works");
         let sender = Sender { id: 10, epoch: 0, sequence: 0, transactional: true };
         let bytes = batch(&[(&[b'v'; 50], NOW.get())], Some(sender));
-        log.append(&checked(&bytes), LeaderEpoch::new(0), NOW).expect("there is room");
+        log.append(&checked(&bytes), LeaderEpoch::new(0), NOW).expect("space is free");
         disk.limit(disk.used_bytes() + free);
         let abort = marker(10, 0, false, NOW.get());
         let tried = log.append(&checked(&abort), LeaderEpoch::new(0), NOW);
@@ -390,7 +396,7 @@ fn a_full_disk_takes_no_marker_that_readers_would_not_know_of() {
         assert_eq!(log.view().first_open, first_open, "{free}");
         disk.limit(usize::MAX);
         if first_open.is_some() {
-            log.append(&checked(&abort), LeaderEpoch::new(0), NOW).expect("there is room again");
+            log.append(&checked(&abort), LeaderEpoch::new(0), NOW).expect("space is free again");
         }
         let aborted = log.view().aborted_between(Offset::ZERO, Offset::new(2)).expect("readable");
         assert_eq!(aborted.len(), 1, "{free}");
@@ -414,11 +420,11 @@ fn a_broken_disk_ends_the_log_for_writers_but_not_for_readers() {
         assert!(matches!(error, AppendError::Io(_)), "{error}");
         assert_eq!(log.view().log_end, Offset::new(appended));
         assert_eq!(scan(&read_all(log.view(), Offset::ZERO)).count(), appended as usize);
-        // It stays refused, also when the disk seems to work again.
+        // Appends keep failing even when the disk works again.
         disk.fail_after(usize::MAX);
         let again = log.append(&checked(&one(200, NOW.get())), LeaderEpoch::new(0), NOW);
         assert!(matches!(again, Err(AppendError::Io(_))));
-        assert!(log.close().is_err(), "a clean stop must not be claimed");
+        assert!(log.close().is_err(), "a clean shutdown must not be claimed");
     }
 }
 
@@ -432,7 +438,8 @@ fn what_recovery_cuts_off_is_cut_without_room_to_keep_it_too() {
     assert!(read_all(log.view(), Offset::ZERO) == whole[..whole.len() / 3]);
 }
 
-/// A log of three batches of one size whose second write a power cut has lost, and as it was.
+/// Returns a log of three equal batches whose second was lost in a power cut, and its original
+/// bytes.
 fn without_the_second_of_three() -> (SimulatedDisk, Vec<u8>) {
     let disk = SimulatedDisk::new();
     let mut log = Log::open(args(&disk, 1, StartMode::Clean, Offset::ZERO)).expect("opens");
@@ -442,7 +449,7 @@ fn without_the_second_of_three() -> (SimulatedDisk, Vec<u8>) {
     let whole = read_all(log.view(), Offset::ZERO);
     drop(log);
     let path = directory().join("00000000000000000000.log");
-    let file = disk.open(&path, highwater::env::OpenMode::Existing).expect("there");
+    let file = disk.open(&path, highwater::env::OpenMode::Existing).expect("the file exists");
     let third = whole.len() / 3;
     file.write_all_at(&vec![0; third], third as u64).expect("the disk works");
     (disk, whole)
@@ -456,7 +463,7 @@ fn what_recovery_cuts_off_is_kept_beside_the_log() {
     let log = Log::open(args(&disk, 1, start, Offset::ZERO)).expect("opens");
     assert_eq!(log.view().log_end, Offset::new(1));
     let name = format!("/data/highwater-cut.t-0.00000000000000000000.{third}");
-    let saved = disk.read(Path::new(&name)).expect("readable").expect("there");
+    let saved = disk.read(Path::new(&name)).expect("readable").expect("the file exists");
     assert_eq!(saved.len(), whole.len() - third);
     assert_eq!(saved[third..], whole[2 * third..]);
 }

@@ -1,5 +1,5 @@
-//! The copy of a log that moves to another directory: equal in every byte that counts, whatever happens to the log meanwhile,
-//! and safe from a power cut once it is complete.
+//! The future log of a partition that moves to another directory. It must match the source log
+//! despite concurrent changes, and survive a power cut once complete.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ fn sync(disk: &SimulatedDisk, log: &mut Log) {
     log.synced(&work);
 }
 
-/// A log that is written to by random steps.
+/// Applies random operations to a log.
 struct Writer {
     random: SeededRandom,
     sequences: BTreeMap<i64, i32>,
@@ -91,7 +91,7 @@ impl Writer {
     }
 }
 
-/// Counts, and stops the copy when it is told to.
+/// A throttler that cancels the copy after a given number of steps.
 #[derive(Debug)]
 struct Steps(std::sync::atomic::AtomicUsize);
 
@@ -110,10 +110,10 @@ impl Pace for Steps {
     }
 }
 
-/// Start, end, first open transaction, records, producers.
+/// Log start offset, log end offset, first open transaction, records and producer state.
 type State = (Offset, Offset, Option<Offset>, Vec<u8>, String);
 
-/// What must be equal of a log: its files, but for what is written when it is closed.
+/// Captures the state that a log and its future log must share.
 fn state(log: &Log) -> State {
     let view = log.view();
     let records = read_all(view, view.log_start);
@@ -154,7 +154,7 @@ fn begin(disk: &SimulatedDisk) -> LogCopy {
     LogCopy::begin(&shared(disk), &target(), topic_id()).unwrap()
 }
 
-/// Passes over a log that goes on meanwhile.
+/// Runs several copy passes while the log keeps changing.
 fn copy_along(disk: &SimulatedDisk, copy: &mut LogCopy, writer: &mut Writer, log: &mut Log) {
     for _ in 0..1 + below(&writer.random, 4) {
         let seen = log.copy_source();
@@ -168,7 +168,7 @@ fn copy_along(disk: &SimulatedDisk, copy: &mut LogCopy, writer: &mut Writer, log
     }
 }
 
-/// A whole copy of a log that goes on while it is made.
+/// Builds a complete future log while the log keeps changing.
 fn copied(disk: &SimulatedDisk, writer: &mut Writer, log: &mut Log) -> LogCopy {
     let mut copy = begin(disk);
     copy_along(disk, &mut copy, writer, log);
@@ -176,7 +176,7 @@ fn copied(disk: &SimulatedDisk, writer: &mut Writer, log: &mut Log) -> LogCopy {
     copy
 }
 
-/// After a kill the copy is opened as what the log was.
+/// Asserts that the future log, opened after a kill, has the state `kept`.
 fn assert_opens_as(disk: &SimulatedDisk, kept: &State) {
     let start = StartMode::Unclean { recovery_point: kept.1 };
     let opened = Log::open(args(disk, &target(), start, kept.0)).unwrap();
@@ -198,8 +198,8 @@ fn a_completed_copy_is_the_log_in_every_byte_and_the_log_goes_on_in_it() {
         log.moved();
         assert_eq!(log.recovery_point(), log.view().log_end);
         assert_eq!(state(&log), before);
-        assert_eq!(read_all(&old_view, old_view.log_start), before.3, "who reads goes on");
-        // What the old directory holds is of no importance any more.
+        assert_eq!(read_all(&old_view, old_view.log_start), before.3, "an old view stays readable");
+        // The log no longer depends on its old directory.
         for (name, _) in files(&disk, &source()) {
             disk.remove_file(&source().join(name)).unwrap();
         }
@@ -223,12 +223,13 @@ fn indexes_snapshots_and_epochs_of_the_copy_are_those_of_the_log() {
         let disk = SimulatedDisk::new();
         let (mut writer, mut log) = begun(&disk, seed);
         copied(&disk, &mut writer, &mut log);
-        // Closing writes what the source kept in memory, the closing time entry last: the same for both.
+        // Closing the source flushes its in-memory index entries, so the future log's indexes are
+        // prefixes of its own.
         let (mut moved, kept) = (files(&disk, &target()), state(&log));
         log.close().unwrap();
         let mut original = files(&disk, &source());
         for name in ["partition.metadata", "leader-epoch-checkpoint"] {
-            // The epochs are written with the next epoch, so these may be older in the source of an unwritten log.
+            // A source log that was never written to may lack these files.
             if original.contains_key(name) {
                 assert_eq!(moved.remove(name), original.remove(name), "{name}");
             }
@@ -279,7 +280,7 @@ fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
         log.close().unwrap();
         let (end, log_start) = (log.view().log_end, log.view().log_start);
         drop(log);
-        // A stop, a kill, a power cut.
+        // Even seeds simulate a clean shutdown, odd seeds a power cut.
         let disk = if seed % 2 == 0 { disk } else { disk.crashed(seed) };
         let start = StartMode::Unclean { recovery_point: end };
         let mut log = Log::open(args(&disk, &source(), start, log_start)).unwrap();

@@ -1,5 +1,5 @@
-//! The log against a model of it: random appends, resends, rolls, restarts of every kind, damaged tails, retention,
-//! DeleteRecords; after every step reads at every offset and timestamp questions.
+//! Model test of a log: random appends, retries, rolls, all kinds of restart, damaged tails,
+//! retention and DeleteRecords. After every step it reads at every offset and looks up timestamps.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -37,7 +37,8 @@ struct Model {
     disk: SimulatedDisk,
     batches: Vec<Stored>,
     log_start: i64,
-    /// Next sequence and the batches that are still recognised, per producer.
+    /// The next sequence of each producer. `recognised` holds the batches that must still be
+    /// detected as duplicates.
     sequences: [i32; PRODUCERS],
     recognised: [VecDeque<Stored>; PRODUCERS],
     epoch: i32,
@@ -136,7 +137,7 @@ impl Model {
         }
     }
 
-    /// Ends this life of the log and begins the next one.
+    /// Reopens the log after a clean shutdown or a crash, possibly with a damaged tail.
     fn restart(&mut self, mut log: Log) -> Log {
         let mut start = StartMode::Unclean { recovery_point: Offset::ZERO };
         match self.below(4) {
@@ -155,13 +156,14 @@ impl Model {
         }
         drop(log);
         if self.batches.last().is_some_and(|last| last.end < self.log_start) {
-            // Deleted up to behind what is left: the log begins anew there.
+            // The log start offset is past the surviving data, so the log restarts empty at that
+            // offset.
             self.batches.clear();
         }
         self.epoch += 2;
         self.recognised.iter_mut().for_each(VecDeque::clear);
         for stored in &self.batches {
-            // After a restart at least the newest batch of each producer is known.
+            // After a restart, at least the last batch of each producer is deduplicated.
             if let Some(sender) = stored.sender {
                 self.recognised[sender.id as usize] = VecDeque::from([stored.clone()]);
             }
@@ -173,13 +175,14 @@ impl Model {
         log
     }
 
-    /// Tears off some bytes of the last batch, or adds garbage or zeros behind it.
+    /// Truncates part of the last batch, or appends garbage or zeros after it.
     fn damage_tail(&mut self, log: &Log) {
         let names = self.disk.list(&directory()).expect("readable");
         let last =
             names.iter().map(|entry| &entry.name).filter(|name| name.ends_with(".log")).max();
         let Some(name) = last else { return };
-        let file = self.disk.open(&directory().join(name), OpenMode::Existing).expect("there");
+        let file =
+            self.disk.open(&directory().join(name), OpenMode::Existing).expect("the file exists");
         let len = file.len().expect("readable");
         match self.below(3) {
             0 => {
@@ -198,7 +201,8 @@ impl Model {
                 file.write_all_at(&garbage, len).expect("the disk works");
             }
         }
-        // A producer whose newest batch is gone may be forgotten altogether: its state was never written.
+        // A producer whose last batch is lost may be forgotten entirely, because its state was
+        // never written.
         let _ = log;
     }
 
@@ -270,7 +274,8 @@ impl Model {
         }
     }
 
-    /// A read is a prefix of what follows: cut by the limit, or at the end of a segment.
+    /// A read must be a prefix of the remaining bytes, ending at the byte limit or at a segment
+    /// boundary.
     fn check_read(&self, read: &[u8], all: &[u8], first: usize, limit: &ReadLimit, from: i64) {
         let seed = self.seed;
         assert!(all.starts_with(read), "seed {seed}: other bytes at {from}");

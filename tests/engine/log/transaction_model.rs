@@ -1,6 +1,7 @@
-//! Transactions in a log against a model: many producers of both versions, markers that come late or twice, a high watermark
-//! that lags, rolls, restarts that lose transaction indexes, retention, DeleteRecords.
-//! After every step consumers of both isolations find what the model says.
+//! Model test of transactions in a log: several producers of both versions, late and repeated
+//! markers, a lagging high watermark, rolls, restarts that lose transaction indexes, retention and
+//! DeleteRecords. After every step, the last stable offset and `read_committed` fetches must match
+//! the model.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +27,7 @@ const STEPS: usize = 120;
 const PRODUCERS: usize = 5;
 const EPOCH: LeaderEpoch = LeaderEpoch::new(0);
 
-/// What becomes of a record.
+/// Whether a batch is visible to `read_committed` consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Counts,
@@ -60,7 +61,7 @@ struct Model {
     producing: [Producing; PRODUCERS],
     /// Data batches by base offset.
     written: BTreeMap<i64, Written>,
-    /// Transactions that have ended: first offset, marker.
+    /// The first offset and marker offset of each completed transaction.
     ended: Vec<(i64, i64)>,
     log_start: i64,
     high_watermark: i64,
@@ -133,12 +134,13 @@ impl Model {
         self.written.insert(appended.base_offset.get(), written);
     }
 
-    /// A batch of a transaction, which it may begin.
+    /// Appends a transactional batch, beginning the transaction if necessary.
     fn write(&mut self, log: &mut Log) {
         let number = self.below(PRODUCERS);
         let Producing { version, epoch, sequence, open, .. } = self.producing[number];
-        let guard =
-            log.begin_join(producer(number, epoch), sequence, version, NOW).expect("its epoch");
+        let guard = log
+            .begin_join(producer(number, epoch), sequence, version, NOW)
+            .expect("the current epoch");
         assert_eq!(guard.is_none(), open.is_some(), "seed {}: producer {number}", self.seed);
         let admission = guard.map_or(Admission::Open, Admission::Joined);
         let count = 1 + self.below(3);
@@ -188,7 +190,8 @@ impl Model {
         }
     }
 
-    /// A coordinator that does not know whether a marker is there writes it again.
+    /// Repeats the last marker, as a coordinator does when it is unsure that the marker was
+    /// written.
     fn end_again(&mut self, log: &mut Log) {
         let number = self.below(PRODUCERS);
         let Producing { version, open, last, .. } = self.producing[number];
@@ -199,7 +202,7 @@ impl Model {
                 let late = append_marker(log, &marker);
                 assert!(matches!(late, Err(AppendError::InvalidProducerEpoch(_))), "{late:?}");
             }
-            // Version 1 cannot tell: its coordinator must not do it.
+            // Version 1 cannot detect a late marker, so its coordinator must never send one.
             (TransactionVersion::V1, Some(_)) => {}
         }
     }
@@ -226,7 +229,7 @@ impl Model {
         drop(log);
         for file in self.disk.all_files() {
             if file.extension().is_some_and(|kind| kind == "txnindex") && self.below(3) == 0 {
-                self.disk.remove_file(&file).expect("it is there");
+                self.disk.remove_file(&file).expect("the file exists");
             }
         }
         let log = self.open(start);
@@ -267,7 +270,8 @@ impl Model {
         }
     }
 
-    /// One answer as a read_committed consumer takes it: the batches that it shows, and where it goes on.
+    /// Fetches once with `read_committed`. Returns the offset ranges of the delivered batches and
+    /// the next fetch offset.
     fn fetch(&self, log: &Log, from: i64, stable: i64) -> (Vec<(i64, i64)>, i64) {
         let limit = ReadLimit {
             end: Offset::new(stable),
@@ -278,7 +282,7 @@ impl Model {
         let bytes = bytes_of(&slice);
         let headers: Vec<BatchHeader> =
             scan(&bytes).map(|(_, batch)| batch.header().expect("magic 2")).collect();
-        // Batches that hold the end are left out, so there may be nothing more to see.
+        // A batch that contains the limit is excluded, so the read may be empty.
         let next = headers.last().map_or(stable, |header| header.last_offset().get() + 1);
         let aborted = log.view().aborted_between(Offset::new(from), Offset::new(next));
         let mut skipping = Skipping::of(aborted.expect("readable"));

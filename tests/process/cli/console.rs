@@ -1,4 +1,5 @@
-//! `highwater produce` and `consume` as processes, with input as people save it.
+//! `highwater produce` and `highwater consume` as processes, with input in various encodings and
+//! line endings.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -15,7 +16,7 @@ use crate::support::process::Process;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 
-/// A broker, and the commands that talk to it.
+/// A broker process against which commands are run.
 struct Console {
     process: Process,
     _directory: DataDirectories,
@@ -35,7 +36,7 @@ fn spawn(words: &str, address: &str) -> Child {
 
 fn run(words: &str, address: &str, input: &[u8]) -> Ended {
     let mut child = spawn(words, address);
-    // A command that fails does not read all of it.
+    // A failing command may exit without reading all of its input.
     let _ = child.stdin.take().unwrap().write_all(input);
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -66,7 +67,7 @@ impl Console {
         ended.error
     }
 
-    /// Two fields of each record.
+    /// Consumes a topic and returns two JSON fields of each record.
     fn records(&self, topic: &str, fields: [&str; 2]) -> Value {
         let out = self.succeed(&format!("consume {topic} --json"), b"").out;
         let records = out.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -137,7 +138,7 @@ fn lines_without_a_key_go_to_all_partitions_from_a_random_one_on() {
     console.succeed("produce many", "x\n".repeat(12).as_bytes());
     let printed = console.succeed("consume many --print partition --separator =", b"").out;
     assert_eq!(printed, (0..6).map(|at| format!("{at}=x\n").repeat(2)).collect::<String>());
-    // All in one partition has a chance of 1 in 6^13.
+    // The chance that all records land in one partition is 1 in 6^13.
     (0..14).for_each(|_| drop(console.succeed("produce single", b"x\n")));
     let printed = console.succeed("consume single --print partition", b"").out;
     assert_ne!(printed.lines().next(), printed.lines().last());

@@ -1,4 +1,4 @@
-//! Runs a target on mutated seeds and reports what goes wrong so that it can be repeated.
+//! Runs a target on mutated seeds and reports failures in a reproducible form.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -26,11 +26,12 @@ pub struct Target {
 /// An input to mutate.
 pub struct Seed {
     pub bytes: Vec<u8>,
-    /// Makes checksums right again, so that mutations reach what lies behind them.
+    /// Fixes checksums after a mutation, so that the input reaches the code after their
+    /// verification.
     pub repair: fn(&mut [u8]),
 }
 
-/// Most bytes that the run may have held at a time.
+/// The peak number of bytes that a run may allocate.
 #[derive(Clone, Copy)]
 pub struct Allowance(pub usize);
 
