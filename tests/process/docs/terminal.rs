@@ -1,0 +1,189 @@
+//! Runs the steps of one page in a temporary directory, with at most one broker at a time.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
+use std::{env, fs, iter};
+
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use tempfile::TempDir;
+
+use super::page::{Example, Step};
+use super::pattern;
+use crate::support::golden;
+use crate::support::process::{BINARY, command_of};
+
+/// The addresses that examples use. No test binds or connects to them.
+const DOCUMENTED_ADDRESS: &str = "127.0.0.1:9092";
+const DOCUMENTED_HTTP_ADDRESS: &str = "127.0.0.1:9644";
+/// Selects a free port when it is bound, and fails when it is connected to.
+const FREE_PORT: &str = "127.0.0.1:0";
+
+/// `cargo test` does not require these, so their examples are skipped if they are not installed.
+const OPTIONAL_TOOLS: [&str; 2] = ["kcat", "curl"];
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Terminal {
+    broker: Option<Broker>,
+    directory: TempDir,
+}
+
+/// A broker process, which is killed when dropped.
+struct Broker {
+    process: Child,
+    /// Stays open so that the broker can keep logging.
+    stdout: BufReader<ChildStdout>,
+    address: String,
+    http_address: Option<String>,
+}
+
+impl Terminal {
+    pub(super) fn new() -> Self {
+        Self { broker: None, directory: TempDir::new().unwrap() }
+    }
+
+    pub(super) fn run(&mut self, step: &Step) -> Result<(), String> {
+        match step {
+            Step::Command(example) => self.run_example(example),
+            Step::Properties(text) => {
+                fs::write(self.directory.path().join("server.properties"), text).unwrap();
+                let check = "highwater config check --config server.properties";
+                self.run_example(&Example::ignoring_output(check))
+            }
+            Step::StopBroker => self.stop_broker(),
+            Step::OpenTransaction => self.open_transaction().map_err(|error| error.to_string()),
+            Step::CopyKafkaDirectory => {
+                let data = golden::unpack("clean-4.4", "data.tar.gz");
+                fs::rename(data.path(), self.directory.path().join("kafka")).unwrap();
+                self.run(&Step::Properties("node.id=1\nlog.dirs=kafka\n".to_owned()))
+            }
+        }
+    }
+
+    fn run_example(&mut self, example: &Example) -> Result<(), String> {
+        let Example { command, output: expected, exit_code } = example;
+        let (program, arguments) = command.split_once(' ').unwrap_or((command, ""));
+        if OPTIONAL_TOOLS.contains(&program) && !is_installed(program) {
+            println!("skipping `{command}`: {program} is not installed");
+            return Ok(());
+        }
+        let has_subcommand = arguments.starts_with(|first: char| first.is_ascii_alphabetic());
+        let output = if program == "highwater" && !has_subcommand {
+            self.start_broker(arguments)?
+        } else {
+            self.run_command(command, *exit_code)?
+        };
+        let output = output
+            .replace(self.address(), DOCUMENTED_ADDRESS)
+            .replace(self.http_address(), DOCUMENTED_HTTP_ADDRESS);
+        match expected {
+            Some(expected) if !pattern::matches(expected, &output) => {
+                Err(format!("`{command}` printed\n{output}\ninstead of\n{expected}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns standard output and standard error, interleaved as on a terminal.
+    fn run_command(&self, command: &str, exit_code: i32) -> Result<String, String> {
+        let script = self.substitute_addresses(command)?;
+        let seconds = TIMEOUT.as_secs().to_string();
+        let mut shell = self.command("timeout");
+        shell.args([&seconds, "bash", "-o", "pipefail", "-c", &format!("exec 2>&1; {script}")]);
+        let result = shell.env("HIGHWATER_BROKER", self.address()).output().unwrap();
+        let output = String::from_utf8_lossy(&result.stdout).into_owned();
+        if result.status.code() != Some(exit_code) {
+            return Err(format!("`{command}` ended with {}:\n{output}", result.status));
+        }
+        Ok(output)
+    }
+
+    /// Replaces the running broker, and returns the line with which the new one reports readiness.
+    fn start_broker(&mut self, arguments: &str) -> Result<String, String> {
+        self.stop_broker()?;
+        let properties = fs::read_to_string(self.directory.path().join("server.properties"));
+        if arguments.contains("--config") && properties.is_ok_and(|text| text.contains("listen")) {
+            return Err("an example cannot start a broker on the addresses of a file".to_owned());
+        }
+        let arguments = self.substitute_addresses(arguments)?;
+        let script = format!("exec highwater --listen {FREE_PORT} {arguments}");
+        let mut process =
+            self.command("bash").args(["-c", &script]).stdout(Stdio::piped()).spawn().unwrap();
+        let stdout = BufReader::new(process.stdout.take().unwrap());
+        let mut broker = Broker { process, stdout, address: String::new(), http_address: None };
+
+        let mut lines = (&mut broker.stdout).lines().map(Result::unwrap);
+        let ready = lines.find(|line| line.starts_with("highwater "));
+        let ready = ready.ok_or("the broker exited before it was ready")?;
+        let field = |name| Some(ready.split_once(name)?.1.split(',').next()?.to_owned());
+        broker.address = field("listening on ").ok_or(format!("no address in `{ready}`"))?;
+        broker.http_address = field("http on ");
+        self.broker = Some(broker);
+        Ok(ready)
+    }
+
+    fn stop_broker(&mut self) -> Result<(), String> {
+        let Some(mut broker) = self.broker.take() else { return Ok(()) };
+        let pid = i32::try_from(broker.process.id()).unwrap();
+        // SAFETY: the child has not been waited for, so its process id cannot have been reused.
+        assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
+        let status = broker.process.wait().unwrap();
+        if status.success() { Ok(()) } else { Err(format!("the broker ended with {status}")) }
+    }
+
+    fn open_transaction(&self) -> rdkafka::error::KafkaResult<()> {
+        let producer: BaseProducer = ClientConfig::new()
+            .set("bootstrap.servers", self.address())
+            .set("transactional.id", "shipping-3")
+            .set("transaction.timeout.ms", "600000")
+            .create()?;
+        producer.init_transactions(TIMEOUT)?;
+        producer.begin_transaction()?;
+        let record = BaseRecord::<str, str>::to("orders").payload("uncommitted");
+        producer.send(record).map_err(|(error, _)| error)?;
+        producer.flush(TIMEOUT)
+    }
+
+    /// Returns a command that runs in the page's directory and finds the built `highwater` first.
+    fn command(&self, program: &str) -> Command {
+        let inherited = env::var_os("PATH").unwrap_or_default();
+        let built = Path::new(BINARY).parent().unwrap().to_owned();
+        let path = env::join_paths(iter::once(built).chain(env::split_paths(&inherited))).unwrap();
+        let mut command = command_of(program);
+        command.current_dir(self.directory.path()).stdin(Stdio::null());
+        command.env("PATH", path).env("HOME", self.directory.path()).env("no_proxy", "*");
+        command
+    }
+
+    fn substitute_addresses(&self, command: &str) -> Result<String, String> {
+        let command = command
+            .replace(DOCUMENTED_ADDRESS, self.address())
+            .replace(DOCUMENTED_HTTP_ADDRESS, self.http_address());
+        if command.contains(":9092") || command.contains(":9644") {
+            return Err(format!("`{command}` would use a default port; write it with 127.0.0.1"));
+        }
+        Ok(command)
+    }
+
+    fn address(&self) -> &str {
+        self.broker.as_ref().map_or(FREE_PORT, |broker| &broker.address)
+    }
+
+    fn http_address(&self) -> &str {
+        self.broker.as_ref().and_then(|broker| broker.http_address.as_deref()).unwrap_or(FREE_PORT)
+    }
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn is_installed(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|directory| directory.join(program).is_file())
+}
