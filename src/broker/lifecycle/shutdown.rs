@@ -60,7 +60,7 @@ impl Broker {
         self.coordinators.stop_transactions();
         // Request these syncs first, as one group: waiting for the recovery or removal of a large
         // log may exceed the shutdown timeout.
-        self.partitions.open_partitions().iter().for_each(sync_unless_resting);
+        self.partitions.open_partitions().iter().for_each(sync_unless_idle);
         self.background.close();
         self.partitions.close();
     }
@@ -102,7 +102,7 @@ impl Broker {
 }
 
 /// Skips idle logs, because there may be more of them than can be open at once.
-fn sync_unless_resting(partition: &Arc<Partition>) {
+fn sync_unless_idle(partition: &Arc<Partition>) {
     if !partition.lock().rests() {
         partition.queue_sync();
     }

@@ -94,7 +94,7 @@ impl Coordinators {
         let slow = take_slow(&mut markings);
         if !slow.is_empty() {
             let (env, marker) = (self.env.clone(), *marker);
-            let mark = move || {
+            let append_all = move || {
                 let now = env.clock.wall();
                 let marked = slow.into_iter().map(|(at, lookup)| {
                     let marking = mark(lookup, &marker, now);
@@ -105,7 +105,7 @@ impl Coordinators {
                 });
                 marked.collect::<Vec<_>>()
             };
-            for (at, marking) in off_thread(mark).await {
+            for (at, marking) in off_thread(append_all).await {
                 hold(std::slice::from_ref(&marking), &wait);
                 markings[at] = marking;
             }

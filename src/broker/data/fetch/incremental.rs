@@ -8,7 +8,7 @@ use super::sessions::{
     Answer, Included, MustSend, Readings, SessionError, SessionFetch, SessionPartition,
     SessionTopic,
 };
-use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, interests, read};
+use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, purgatory_of, read};
 use crate::broker::data::DataPlane;
 use crate::broker::partition::{Watch, Watcher};
 use crate::broker::{Lookup, Step};
@@ -111,7 +111,7 @@ impl Readings for Read<'_> {
         if asked.offset < end || fetched.diverging.is_some() {
             return None;
         }
-        let watch = interests(asked)?.watch(watcher());
+        let watch = purgatory_of(asked)?.watch(watcher());
         // Register, then check again: a change since the read was not reported to any watcher.
         (!read::has_changed(asked, fetched)).then_some(watch)
     }

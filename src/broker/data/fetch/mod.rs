@@ -226,10 +226,10 @@ impl<'a> Parked<'a> {
     fn register(request: &'a Fetch, attempt: &Attempt) -> Self {
         let wait = FetchWait::new(request.bytes_min.saturating_sub(attempt.bytes));
         for (asked, answer) in request.partitions.iter().zip(&attempt.answers) {
-            if let Some(interests) = interests(asked) {
+            if let Some(purgatory) = purgatory_of(asked) {
                 let have = answer.as_ref().map_or(0, |fetched| fetched.records.len);
                 let room = asked.bytes_max.saturating_sub(have);
-                interests.register(&wait, request.isolation, room);
+                purgatory.register(&wait, request.isolation, room);
             }
         }
         Self { wait, request }
@@ -238,13 +238,13 @@ impl<'a> Parked<'a> {
 
 impl Drop for Parked<'_> {
     fn drop(&mut self) {
-        for interests in self.request.partitions.iter().filter_map(interests) {
-            interests.deregister(&self.wait);
+        for purgatory in self.request.partitions.iter().filter_map(purgatory_of) {
+            purgatory.deregister(&self.wait);
         }
     }
 }
 
-fn interests(asked: &FetchPartition) -> Option<&FetchInterests> {
+fn purgatory_of(asked: &FetchPartition) -> Option<&FetchInterests> {
     match &asked.partition {
         Lookup::Open(partition) => Some(partition.fetch_interests()),
         Lookup::Closed(closed) => Some(closed.fetch_interests()),
