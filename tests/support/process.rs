@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -29,6 +30,22 @@ pub(crate) fn command_of(program: &str) -> Command {
     command
 }
 
+/// Returns a command that runs the binary under `limit`, a shell command such as `ulimit -n 64`.
+pub(crate) fn limited_command(limit: &str) -> Command {
+    let mut shell = command_of("sh");
+    shell.args(["-c", &format!("{limit}; exec \"$0\" \"$@\""), BINARY]);
+    // librdkafka creates its pipes without O_CLOEXEC. The child would inherit those of concurrent
+    // tests, and they would count against its limit.
+    // SAFETY: the hook makes one system call, which is async-signal-safe.
+    unsafe {
+        shell.pre_exec(|| {
+            libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC);
+            Ok(())
+        });
+    }
+    shell
+}
+
 impl Process {
     /// Starts a broker on `directory` and waits for the line that says it is ready.
     pub(crate) fn start(directory: &Path, variables: &[(&str, &str)]) -> Self {
@@ -37,9 +54,7 @@ impl Process {
 
     /// Like [`Process::start`], with a limit on open file descriptors.
     pub(crate) fn start_with_descriptors(directory: &Path, most: u32) -> Self {
-        let script = format!("ulimit -n {most}; exec \"$0\" \"$@\"");
-        let mut shell = command_of("sh");
-        shell.args(["-c", &script, BINARY]);
+        let shell = limited_command(&format!("ulimit -n {most}"));
         Self::start_as(shell, directory, &[("RUST_LOG", "error")])
     }
 
@@ -49,9 +64,7 @@ impl Process {
         variables: &[(&str, &str)],
         most_kib: u64,
     ) -> Self {
-        let script = format!("ulimit -v {most_kib}; exec \"$0\" \"$@\"");
-        let mut shell = command_of("sh");
-        shell.args(["-c", &script, BINARY]);
+        let shell = limited_command(&format!("ulimit -v {most_kib}"));
         Self::start_as(shell, directory, variables)
     }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, UNIX_EPOCH};
 
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
@@ -11,6 +11,7 @@ use highwater::types::{Offset, Timestamp};
 use tempfile::TempDir;
 
 use super::{Golden, assert_same, fail, highwater, kill_after, large, succeed, text};
+use crate::support::process::limited_command;
 use crate::support::serving;
 
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
@@ -51,10 +52,7 @@ impl Case {
 
 /// Runs the binary after a shell command that sets a limit.
 fn limited(limit: &str, arguments: &[&str]) -> Output {
-    let script = format!("{limit}; exec \"$0\" \"$@\"");
-    let mut shell = Command::new("sh");
-    shell.args(["-c", &script, env!("CARGO_BIN_EXE_highwater")]).args(arguments);
-    shell.output().expect("the command starts")
+    limited_command(limit).args(arguments).output().expect("the command starts")
 }
 
 #[test]
