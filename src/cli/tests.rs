@@ -88,7 +88,7 @@ fn explain_says_what_a_setting_accepts_and_does() {
     for part in [
         "accepts   an integer, 1 or more",
         "default   1",
-        "support   acts",
+        "support   supported",
         "effective 1 (default)",
     ] {
         assert!(text.contains(part), "{part}: {text}");

@@ -207,14 +207,14 @@ async fn what_only_a_restart_changes_is_refused_and_not_ignored() {
     ] {
         let (code, message) = try_set(&mut session, BROKER, "1", key, Some(value)).await;
         let expected = format!(
-            "These configs are not changed while the broker runs, set them where it is started: [{key}]"
+            "These configs cannot be updated dynamically; set them in the static configuration and restart: [{key}]"
         );
         assert_eq!((code, message), (INVALID_REQUEST, expected));
     }
     let overrides = "max.connections.per.ip.overrides";
     let (code, message) = try_set(&mut session, BROKER, "", overrides, Some("nonsense")).await;
     assert_eq!(code, INVALID_REQUEST);
-    assert!(message.contains("no pair of an IP address and a count"), "{message}");
+    assert!(message.contains("not an address:count or host:count pair"), "{message}");
     session.broker.stop().await;
 }
 

@@ -212,7 +212,7 @@ async fn a_reset_shows_what_it_would_do_and_does_it_when_told_to() {
 topic   partition  committed  new offset
 orders  0          4          0
 orders  1          3          0
-nothing was changed; --execute does it
+dry run: nothing was changed; add --execute to commit these offsets
 ";
     assert_eq!(plan, expected);
     assert_eq!(shop.committed("shipping").await, [(0, 4), (1, 3)]);
@@ -221,7 +221,7 @@ nothing was changed; --execute does it
     let text = shop.run(done).await.unwrap();
     assert_eq!(
         text.lines().nth(1),
-        Some("orders  0          4          0           -96 is before the first record")
+        Some("orders  0          4          0           -96 is below the log start offset")
     );
     assert_eq!(shop.committed("shipping").await, [(0, 0), (1, 3)]);
     for (goal, expected) in [
@@ -277,7 +277,7 @@ async fn nothing_is_reset_or_deleted_under_the_feet_of_members() {
     let refused = shop.run(reset).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "group shipping is Stable with 1 member: its offsets can be reset once they have left"
+        "group shipping is Stable with 1 member; stop all members before resetting its offsets"
     );
     let refused = shop.run("delete shipping").await.unwrap_err();
     let text = refused.to_string();
@@ -301,7 +301,7 @@ async fn offsets_of_a_topic_are_deleted() {
     assert_eq!(text, "topic   partition  offset\norders  1          deleted\n");
     assert_eq!(shop.committed("shipping").await, [(0, 4)]);
     let text = shop.run("delete-offsets shipping --topic returns").await.unwrap_err().to_string();
-    assert_eq!(text, "group shipping has committed no offset for returns");
+    assert_eq!(text, "group shipping has no committed offset for returns");
     shop.run("delete-offsets shipping --topic orders").await.unwrap();
     shop.broker.stop().await;
 }
@@ -313,13 +313,13 @@ async fn a_group_that_does_not_exist_is_named() {
         let error = shop.run(command).await.unwrap_err();
         let text = error.to_string();
         assert!(text.starts_with("group nobody: "), "{command}: {text}");
-        assert!(text.ends_with("`highwater group list` shows what there is."), "{command}: {text}");
+        assert!(text.ends_with("Check the id with `highwater group list`."), "{command}: {text}");
         assert_eq!(error.exit_code(), 1, "{command}");
     }
     let nothing = shop.run("reset-offsets nobody --all-topics --to-latest").await.unwrap_err();
     assert_eq!(
         nothing.to_string(),
-        "group nobody has committed no offsets: name topics with --topic"
+        "group nobody has no committed offsets; specify topics with --topic"
     );
     for (command, exit_code) in [
         ("reset-offsets g --to-latest", 2),

@@ -1,5 +1,5 @@
 //! API versions newer than the generated codec, which the broker reads and writes through
-//! `codec::lift`.
+//! `codec::newer_versions`.
 
 use bytes::Bytes;
 use highwater::kafka::Disconnect;

@@ -86,7 +86,7 @@ async fn an_open_transaction_is_listed_described_and_counted() {
     }
     let described = shop.run("describe shipping").await.unwrap();
     let head =
-        format!("shipping  Ongoing  producer {id} epoch {epoch}  timeout 10m0s\n  open one begun ");
+        format!("shipping  Ongoing  producer {id} epoch {epoch}  timeout 10m0s\n  open transaction started ");
     assert!(described.starts_with(&head), "{described}");
     assert!(described.ends_with("\n  orders:0,1\n"), "{described}");
     let producers = shop.run("producers --topic orders --partition 0").await.unwrap();
@@ -163,7 +163,7 @@ async fn an_id_that_nobody_has_used_is_told_as_such_on_a_fresh_broker() {
         let text = refused.to_string();
         assert!(text.starts_with(said), "{line}: {text}");
         assert!(
-            text.ends_with(&format!("\n`highwater {command} list` shows what there is.")),
+            text.ends_with(&format!("\nCheck the id with `highwater {command} list`.")),
             "{line}: {text}"
         );
         session.broker.stop().await;

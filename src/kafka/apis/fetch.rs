@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::FetchPartition as AskedPartition;
+use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartition;
 
 use super::shared::{duplicates, read_errors};
 use crate::broker::fetch_sessions::{
@@ -18,7 +18,7 @@ use crate::broker::session::{FetchOptions, Node, Session};
 use crate::broker::{AnswerPermit, FetchError, Fetched, Reader, SessionFetched};
 use crate::env::Pool;
 use crate::kafka::codec::fetch::{
-    FetchHead, FetchPartition as Answered, FetchResponse, GENERATED_TO, LeaderEndpoint,
+    FetchHead, FetchPartition as PartitionData, FetchResponse, GENERATED_TO, LeaderEndpoint,
 };
 use crate::kafka::codec::{self, LeaderIdAndEpoch, TopicKey};
 use crate::kafka::request::{HandlerResult, RequestContext};
@@ -117,7 +117,7 @@ fn session_topic(version: i16, name: &str, id: [u8; 16]) -> SessionTopic {
     }
 }
 
-fn session_ask(partition: &AskedPartition) -> SessionAsk {
+fn session_ask(partition: &RequestedPartition) -> SessionAsk {
     SessionAsk {
         offset: Offset::new(partition.fetch_offset),
         current_leader_epoch: epoch(partition.current_leader_epoch),
@@ -144,8 +144,8 @@ fn without_isolation(version: i16, body: &FetchRequest) -> Response {
     for topic in &body.topics {
         response.topic(TopicKey::Name(&topic.topic), topic.partitions.len());
         for asked in &topic.partitions {
-            let failed = Answered::failed(PartitionIndex::new(asked.partition), error);
-            response.partition(&Answered { aborted: Some(&[]), ..failed }, Default::default());
+            let failed = PartitionData::failed(PartitionIndex::new(asked.partition), error);
+            response.partition(&PartitionData { aborted: Some(&[]), ..failed }, Default::default());
         }
     }
     response.finish()
@@ -237,8 +237,8 @@ impl Reply {
         // As in Kafka, the aborted transactions are empty for an unknown partition and null
         // otherwise.
         let aborted = (error == FetchError::UnknownPartition).then_some(&[][..]);
-        let failed = Answered::failed(partition.partition, code);
-        response.partition(&Answered { aborted, current_leader, ..failed }, Default::default());
+        let failed = PartitionData::failed(partition.partition, code);
+        response.partition(&PartitionData { aborted, current_leader, ..failed }, Default::default());
     }
 
     /// The current leader, for a client that has the wrong leader or an old leader epoch.
@@ -278,13 +278,13 @@ impl Reply {
 
 fn answer(response: &mut FetchResponse, partition: &SessionPartition, fetched: Fetched) {
     let diverging = fetched.diverging.map(|epoch_end| (epoch_end.epoch, epoch_end.end));
-    let answered = Answered {
+    let answered = PartitionData {
         high_watermark: fetched.high_watermark,
         last_stable_offset: fetched.last_stable_offset,
         log_start: fetched.log_start,
         aborted: fetched.aborted.as_deref(),
         diverging_epoch: diverging,
-        ..Answered::failed(partition.partition, ErrorCode::None)
+        ..PartitionData::failed(partition.partition, ErrorCode::None)
     };
     response.partition(&answered, fetched.records);
 }

@@ -410,7 +410,7 @@ fn a_segment_with_offsets_beyond_its_indexes_is_refused_and_left_as_it_is() {
     for start in [StartMode::Clean, StartMode::Unclean { recovery_point: Offset::ZERO }] {
         let args = OpenLog { start, ..open_args(&env(), &path, TopicSettings::default()) };
         let error = Log::open(args).expect_err("refused").to_string();
-        assert!(error.contains("the segment 0 holds the offset 2147483648"), "{error}");
+        assert!(error.contains("segment 0 contains offset 2147483648"), "{error}");
         assert!(error.contains("Start Apache Kafka once on this directory"), "{error}");
         assert_eq!(std::fs::read(&file).unwrap(), segment, "the segment must not be truncated");
     }

@@ -81,7 +81,7 @@ fn nothing_is_torn_after_a_clean_stop() {
     assert_eq!(start(&disk), Ok(3));
     let file = disk.open(&log(), OpenMode::Existing).unwrap();
     file.set_len(file.len().unwrap() - 1).unwrap();
-    assert!(start(&disk).unwrap_err().contains("stopped cleanly"));
+    assert!(start(&disk).unwrap_err().contains("shut down cleanly"));
 }
 
 #[test]

@@ -310,7 +310,7 @@ fn a_snapshot_without_its_end_is_refused() {
     for cut in [whole.len() - 1, whole.len() - 80, 100, 0] {
         fs::write(snapshot.as_ref().unwrap(), &whole[..cut]).unwrap();
         let text = refusal(root.path());
-        assert!(text.contains("not complete"), "truncated at {cut}: {text}");
+        assert!(text.contains("is incomplete"), "truncated at {cut}: {text}");
     }
     fs::write(snapshot.unwrap(), &whole).unwrap();
     open(root.path()).unwrap();

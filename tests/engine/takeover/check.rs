@@ -99,12 +99,12 @@ fn damage_is_named_with_what_a_start_would_do() {
     let (text, served) = check(&[golden.root()], &[]);
     assert!(!served);
     for words in [
-        "stopped cleanly",
+        ", clean shutdown",
         "idempotent-0: 00000000000000000000.log, bytes 1367 to 1431: offsets 17 to 17 are damaged",
         // Damage in the middle of a segment, which startup does not read.
         "plain-0: 00000000000000000000.log, bytes",
         "timed-0: 00000000000000000000.log, bytes",
-        "cut 128 bytes off the end of",
+        "truncate 128 bytes from the end of",
         "rebuild",
         "three-1: ",
     ] {
@@ -142,7 +142,7 @@ fn a_damaged_checkpoint_of_epochs_is_a_repair() {
     let found = check_json(golden.root());
     assert_eq!(found["notServed"], serde_json::json!([]), "{found:#}");
     let file = golden.root().join("plain-0/leader-epoch-checkpoint");
-    let told = format!("take {} away, which is damaged", file.display());
+    let told = format!("remove {}, which is damaged", file.display());
     assert_eq!(found["repairs"], serde_json::json!([told]), "{found:#}");
 }
 

@@ -167,7 +167,7 @@ fn a_directory_of_the_zookeeper_age() {
     fs::create_dir(root.path().join("orders-0")).unwrap();
     fs::write(root.path().join("meta.properties"), "version=0\nbroker.id=1\ncluster.id=x\n")
         .unwrap();
-    assert_says(&refusal(&[root.path()], &[]), &["ZooKeeper", "migrate it to KRaft"]);
+    assert_says(&refusal(&[root.path()], &[]), &["ZooKeeper", "migrate the cluster to KRaft"]);
 }
 
 #[test]

@@ -346,7 +346,7 @@ async fn damaged_directories_of_kafka_are_served_whole_after_a_repair() {
         let running = serve(golden.root()).await;
         assert_eq!(open_all(&running), Vec::<String>::new());
         let refusal = run(Arc::new(Disk), &all).1.unwrap_err().to_string();
-        assert!(refusal.contains("stopped node only"), "{refusal}");
+        assert!(refusal.contains("stop the broker before running repair"), "{refusal}");
         running.stop().await.unwrap();
     }
 }

@@ -25,12 +25,12 @@ pub trait Answer: Send + Sized + 'static {
     fn of(reply: GroupReply) -> Option<Self>;
 }
 
-macro_rules! answers {
-    ($($variant:ident($answer:ty),)*) => {
-        $(impl Answer for $answer {
+macro_rules! group_responses {
+    ($($variant:ident($response:ty),)*) => {
+        $(impl Answer for $response {
             fn of(reply: GroupReply) -> Option<Self> {
                 match reply {
-                    GroupReply::$variant(answer) => Some(answer),
+                    GroupReply::$variant(response) => Some(response),
                     _ => None,
                 }
             }
@@ -38,7 +38,7 @@ macro_rules! answers {
     };
 }
 
-answers! {
+group_responses! {
     Join(JoinGroupResponse),
     Sync(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),

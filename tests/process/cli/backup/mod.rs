@@ -201,7 +201,7 @@ fn an_interrupted_backup_and_an_interrupted_restore_go_on() {
     let partial = work.path().join("a.tar.zst.partial");
     assert!(partial.exists(), "the partial archive remains");
     let said = succeed(&backup);
-    assert!(said.contains("goes on"), "{said}");
+    assert!(said.contains("resuming interrupted backup"), "{said}");
     assert!(archive.exists() && !partial.exists());
     let restored = work.path().join("restored");
     let restore = ["restore", text(&archive), "--data-dir", text(&restored)];
@@ -299,7 +299,7 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
         let restore = ["restore", text(&archive), "--data-dir", text(&restored), "--at", &at_text];
         if topics_at(&history, at).contains("doomed") {
             let said = fail(&restore);
-            assert!(said.contains("topic doomed was deleted at 2026-"), "{said}");
+            assert!(said.contains("topic doomed was deleted with its records at 2026-"), "{said}");
             assert!(said.contains("--incomplete"), "{said}");
             assert!(!restored.join("meta.properties").exists(), "a failed restore cannot start");
         }
@@ -329,7 +329,7 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
     let said = fail(&early);
     assert!(said.contains("covers 2026-"), "{said}");
     let said = fail(&[&early[..5], &["2100-01-01"]].concat());
-    assert!(said.contains("not later"), "{said}");
+    assert!(said.contains("after the archive's snapshot time"), "{said}");
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn directories_are_archived_together_or_not_at_all() {
     succeed(&["backup", text(&archive), "--data-dir", second, "--data-dir", first]);
     let (a, b) = (work.path().join("a"), work.path().join("b"));
     let said = fail(&["restore", text(&archive), "--data-dir", text(&a)]);
-    assert!(said.contains("2 log directories, and 1"), "{said}");
+    assert!(said.contains("2 log directories but 1"), "{said}");
     succeed(&["restore", text(&archive), "--data-dir", text(&a), "--data-dir", text(&b)]);
     assert_same(golden.root(), &b);
     for name in ["plain-0", "three-1"] {
@@ -389,7 +389,7 @@ fn a_node_of_kafkas_whose_metadata_has_a_directory_of_its_own_is_understood_and_
         assert!(checked.status.success(), "{said}");
         assert!(said.contains("2 topics with 5 partitions, 2007 offsets"), "{said}");
         assert!(said.contains("4 SCRAM credentials"), "{said}");
-        for (path, holds) in [(m, "no log"), (a, "3 partitions"), (b, "2 partitions")] {
+        for (path, holds) in [(m, "only the metadata log"), (a, "3 partitions"), (b, "2 partitions")] {
             let mut lines =
                 said.lines().filter(|line| line.starts_with(&format!("{}: ", text(path))));
             assert!(lines.next().is_some_and(|line| line.contains(holds)), "{said}");
